@@ -147,7 +147,7 @@ func (sm *machine) applyFound(epoch uint64, c *command) Result {
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	sm.s.lookUp(&t)
 	unlocked := c.lock != 0 && sm.observer.unlockDelivery(epoch, c.lock, t)
-	paused := t.pending && sm.s.table.profiles[t.record.profile].parked
+	paused := t.found && sm.s.table.profiles[t.record.profile].parked
 	var r Result
 	switch m := c.message.(type) {
 	case *logv1.Cancel:

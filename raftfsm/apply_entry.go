@@ -104,13 +104,13 @@ func (e *entry) reset() {
 func commandsOf(messages []*logv1.Command, into []command) []command {
 	into = slices.Grow(into[:0], len(messages))[:len(messages)]
 	for i, m := range messages {
-		into[i].of(m)
+		into[i].setFrom(m)
 	}
 	return into
 }
 
-// of reads a message into a command that is empty.
-func (c *command) of(m *logv1.Command) {
+// setFrom reads a message into a command that is empty.
+func (c *command) setFrom(m *logv1.Command) {
 	c.job = m.Job
 	c.testClock = m.TestClockMs
 	c.knownDue = m.KnownDue

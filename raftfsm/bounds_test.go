@@ -34,7 +34,7 @@ func TestSpawnsAreBounded(t *testing.T) {
 	for ; r.f.Stats().Pending > 0 && r.f.Stats().Pending < repeats*missed; entries++ {
 		var cmds []*Command
 		for i := range repeats {
-			if _, ok := r.f.Get("default", fmt.Sprint("r", i)); ok && r.f.s.find("default", fmt.Sprint("r", i)).pending {
+			if _, ok := r.f.Get("default", fmt.Sprint("r", i)); ok && r.f.s.find("default", fmt.Sprint("r", i)).found {
 				cmds = append(cmds, advanceNow(r, fmt.Sprint("r", i)))
 			}
 		}
@@ -52,7 +52,7 @@ func TestSpawnsAreBounded(t *testing.T) {
 	for i := range repeats {
 		for due := int64(now - missed + 1); due <= now; due++ {
 			id, _ := childID(fmt.Sprint("r", i), due)
-			if !r.f.s.find("default", id).pending {
+			if !r.f.s.find("default", id).found {
 				t.Fatalf("%s is not there after %d entries", id, entries)
 			}
 		}

@@ -65,7 +65,7 @@ func (s *state) checkRecords(sum *uint64) error {
 		}
 		namespace, c := s.table.namespace(&r), s.table.body(&r)
 		t := s.findInTable(namespace, c.id)
-		if !t.pending || t.slot != slot {
+		if !t.found || t.slot != slot {
 			return fmt.Errorf("slot %d (%s/%s) is not what its key finds", slot, namespace, c.id)
 		}
 		if _, ok := s.findFinished(&t); ok {
@@ -219,7 +219,7 @@ func (l *leader) check(s *state) error {
 		return err
 	}
 	for key, n := range l.absentLocks {
-		if t := s.findInTable(key.namespace, key.id); t.pending || n == 0 {
+		if t := s.findInTable(key.namespace, key.id); t.found || n == 0 {
 			return fmt.Errorf("%s/%s has %d locks apart from its slot", key.namespace, key.id, n)
 		}
 		held += int(n)

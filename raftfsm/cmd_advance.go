@@ -130,8 +130,8 @@ func (s *state) placeForRun(parent *target, run *logv1.Event) (t target, free bo
 			id = prefix + strconv.FormatInt(due+int64(taken), 10)
 		}
 		t = s.find(parent.namespace, id)
-		if !t.pending || s.level < EventLevel || sameRun(s.edit(&t).event(), run) {
-			return t, !t.pending
+		if !t.found || s.level < EventLevel || sameRun(s.edit(&t).event(), run) {
+			return t, !t.found
 		}
 	}
 }

@@ -54,8 +54,8 @@ func (sm *machine) cancel(t *target, c *command, m *logv1.Cancel) Result {
 	if r := validRequestID(c.requestID); r != nil {
 		return *r
 	}
-	dispatched := t.pending && sm.observer.wasDispatched(t.slot)
-	r := sm.once(c, func() Result { return sm.cancelNow(t, m) })
+	dispatched := t.found && sm.observer.wasDispatched(t.slot)
+	r := sm.once(c, func() Result { return sm.applyCancel(t, m) })
 	// Only a released delivery lock lets a timer be dispatched between Prepare and here. The caller that waits is told;
 	// what is remembered is what all replicas know.
 	if dispatched && r.Code == OK && !sm.s.unchanged(t) {
@@ -64,10 +64,10 @@ func (sm *machine) cancel(t *target, c *command, m *logv1.Cancel) Result {
 	return r
 }
 
-func (sm *machine) cancelNow(t *target, m *logv1.Cancel) Result {
+func (sm *machine) applyCancel(t *target, m *logv1.Cancel) Result {
 	s := sm.s
 	if r := s.cancelDecided(t, m); r != nil {
-		if !t.pending {
+		if !t.found {
 			s.invalidateUndoCopies(t, s.revision+1)
 		}
 		return *r
@@ -89,7 +89,7 @@ func (sm *machine) cancelNow(t *target, m *logv1.Cancel) Result {
 
 // cancelDecided is the result of a cancel that changes nothing; nil if it does.
 func (s *state) cancelDecided(t *target, m *logv1.Cancel) *Result {
-	if t.pending {
+	if t.found {
 		return t.record.expect(m.ExpectedRevision)
 	}
 	it := s.knownEnd(t)
@@ -154,13 +154,13 @@ func (sm *machine) reschedule(c *command, m *logv1.Reschedule) Result {
 			return *r
 		}
 	}
-	return sm.once(c, func() Result { return sm.rescheduleNow(c, m) })
+	return sm.once(c, func() Result { return sm.applyReschedule(c, m) })
 }
 
-func (sm *machine) rescheduleNow(c *command, m *logv1.Reschedule) Result {
+func (sm *machine) applyReschedule(c *command, m *logv1.Reschedule) Result {
 	s := sm.s
 	t := s.findHash(c.namespace, c.id, c.hash)
-	if !t.pending {
+	if !t.found {
 		return s.notPending(&t)
 	}
 	if r := t.record.expect(m.ExpectedRevision); r != nil {
@@ -263,19 +263,19 @@ func (sm *machine) pause(t *target, c *command, m *logv1.Pause) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return sm.once(c, func() Result { return sm.pauseNow(t, m, c.knownDue) })
+	return sm.once(c, func() Result { return sm.applyPause(t, m, c.knownDue) })
 }
 
-func (sm *machine) pauseNow(t *target, m *logv1.Pause, knownDue *logv1.KnownDue) Result {
+func (sm *machine) applyPause(t *target, m *logv1.Pause, knownDue *logv1.KnownDue) Result {
 	s := sm.s
-	if !t.pending {
+	if !t.found {
 		return s.notPending(t)
 	}
 	if r := t.record.expect(m.ExpectedRevision); r != nil {
 		return *r
 	}
 	e := s.edit(t)
-	if e.extra.Paused && s.copyAt(t, t.record.revision).pending { // the pause is the client's from now on
+	if e.extra.Paused && s.copyAt(t, t.record.revision).found { // the pause is the client's from now on
 		return sm.put(t, e)
 	}
 	if e.extra.Paused {
@@ -300,12 +300,12 @@ func (sm *machine) resume(t *target, c *command, m *logv1.Resume) Result {
 	if r := validChange(c); r != nil {
 		return *r
 	}
-	return sm.once(c, func() Result { return sm.resumeNow(t, m, c.excepted) })
+	return sm.once(c, func() Result { return sm.applyResume(t, m, c.excepted) })
 }
 
-func (sm *machine) resumeNow(t *target, m *logv1.Resume, excepted *logv1.Excepted) Result {
+func (sm *machine) applyResume(t *target, m *logv1.Resume, excepted *logv1.Excepted) Result {
 	s := sm.s
-	if !t.pending {
+	if !t.found {
 		return s.notPending(t)
 	}
 	if r := t.record.expect(m.ExpectedRevision); r != nil {

@@ -88,10 +88,10 @@ func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason 
 }
 
 const (
-	// lettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; lettersLook is how
-	// many letters the commands without keys look at in one entry. AnswerMore says that letters are left.
-	lettersBytes = MaxBatchBytes
-	lettersLook  = 1 << 20
+	// maxLettersBytes is how many bytes of payload one Redrive or Purge moves, at least one letter; maxLettersScanned
+	// is how many letters the commands without keys look at in one entry. AnswerMore says that letters are left.
+	maxLettersBytes   = MaxBatchBytes
+	maxLettersScanned = 1 << 20
 )
 
 // letterSelector names dead letters: a Redrive, or a Purge.
@@ -115,15 +115,15 @@ func (sm *machine) eachLetter(c *command, m letterSelector, one func(letter *tar
 		out, moved := Result{}, 0
 		for i, key := range keys {
 			t := sm.s.find(namespace, key)
-			if t.pending {
+			if t.found {
 				moved += len(sm.s.table.body(&t.record).payload)
 			}
-			if i > 0 && moved > lettersBytes {
+			if i > 0 && moved > maxLettersBytes {
 				more = true
 				break
 			}
 			r := Result{Code: NotFound}
-			if t.pending && sm.s.owns(&t.record) {
+			if t.found && sm.s.owns(&t.record) {
 				r = one(&t, c.namespace)
 			}
 			r.Key = strings.Clone(key)
@@ -173,7 +173,7 @@ func (sm *machine) lettersOf(namespace, queue string, limit int) (keys []string,
 			return false
 		}
 		sm.lettersScanned++
-		if len(keys) == limit || sm.lettersScanned > lettersLook {
+		if len(keys) == limit || sm.lettersScanned > maxLettersScanned {
 			more = true
 			return false
 		}
@@ -198,7 +198,7 @@ func (sm *machine) redriveOne(letter *target, namespace string) Result {
 		return *invalid("expiry", "%d has passed", x.ExpiryMs)
 	}
 	t := s.find(namespace, id)
-	if t.pending {
+	if t.found {
 		return Result{Code: AlreadyExists, Revision: t.record.revision, Detail: revisionText(t.record.revision)}
 	}
 	s.keepWebhookEvent(x, eventOf(dead.GetId(), e.body.created, e.body.due, x)) // one from before the level has none
@@ -285,7 +285,7 @@ func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
 func (s *state) hasParent(namespace, prefix string) bool {
 	for _, id := range []string{prefix, strings.TrimSuffix(strings.TrimPrefix(prefix, "{"), "}")} {
 		parent := s.find(namespace, id)
-		if !parent.pending || s.edit(&parent).extra.Repeat.GetOverlap() != overlapAllow {
+		if !parent.found || s.edit(&parent).extra.Repeat.GetOverlap() != overlapAllow {
 			continue
 		}
 		if child, _ := childID(id, 0); child == prefix+"@0" {

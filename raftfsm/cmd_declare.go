@@ -29,9 +29,9 @@ const (
 func (sm *machine) declare(t *target, c *command, m *logv1.Schedule) Result {
 	s := sm.s
 	switch {
-	case !t.pending && m.Apply.Ended:
+	case !t.found && m.Apply.Ended:
 		return Result{Answer: AnswerEnded}
-	case !t.pending:
+	case !t.found:
 		return Result{Revision: sm.create(t, c, m), Due: m.DueMs, Answer: AnswerMade, Warning: firstRunWarning(m)}
 	}
 	e := s.edit(t)

@@ -145,7 +145,7 @@ func (sm *machine) applyImport(m *logv1.Import) Result {
 	case m.Copy == 0:
 		for _, key := range m.Gone {
 			borrowed := sm.s.borrow()
-			if t := s.find(key.Key, key.Value); t.pending && !sm.s.owns(&t.record) {
+			if t := s.find(key.Key, key.Value); t.found && !sm.s.owns(&t.record) {
 				sm.evict(key.Key, key.Value)
 			}
 			sm.s.giveBack(borrowed)
@@ -171,7 +171,7 @@ func (sm *machine) applyImport(m *logv1.Import) Result {
 // evict leaves no trace of a timer, and returns its place.
 func (sm *machine) evict(namespace, id string) target {
 	t := sm.s.find(namespace, id)
-	if t.pending {
+	if t.found {
 		sm.s.remove(&t)
 		sm.observer.timerRemoved(t.slot, t.key())
 		sm.disarm(t.slot)

@@ -40,7 +40,7 @@ func (sm *machine) updateHealth(t *target, e *edit, change func(monitored)) {
 // or was replaced.
 func (sm *machine) updateParentHealth(run *target, runOf *logv1.RunOf, change func(monitored)) bool {
 	parent := sm.s.find(run.namespace, runOf.Id)
-	if !parent.pending || sm.s.table.body(&parent.record).created != runOf.CreatedMs {
+	if !parent.found || sm.s.table.body(&parent.record).created != runOf.CreatedMs {
 		return false
 	}
 	e := sm.s.edit(&parent)
@@ -342,7 +342,7 @@ func (sm *machine) restartDeadlines() {
 		slots = slices.AppendSeq(slots, maps.Keys(deadlines.places))
 	}
 	for _, slot := range slots { // each changes only itself, so their order does not matter
-		t := target{slot: slot, pending: true, record: s.table.at(slot)}
+		t := target{slot: slot, found: true, record: s.table.at(slot)}
 		if d, _ := s.table.deadlineOf(&t.record); d.since >= s.now() {
 			continue
 		}
@@ -356,10 +356,10 @@ func (sm *machine) restartDeadlines() {
 
 // miss applies a Miss.
 func (sm *machine) miss(t *target, m *logv1.Miss) Result {
-	if standIn := sm.s.standInOf(t); standIn.pending && sm.s.hasPassed(&standIn, m) {
+	if standIn := sm.s.standInOf(t); standIn.found && sm.s.hasPassed(&standIn, m) {
 		return sm.missStandIn(t, &standIn, m.Reason)
 	}
-	if !t.pending {
+	if !t.found {
 		return *stale(t)
 	}
 	if !sm.s.hasPassed(t, m) {

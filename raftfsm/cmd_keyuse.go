@@ -19,7 +19,7 @@ const keyUseLevel = 4
 
 func (s *state) keyUsedAt(namespace, queue, key string) int64 {
 	use := s.find(keyUseNamespace(namespace, queue), key)
-	if !use.pending {
+	if !use.found {
 		return 0
 	}
 	useBody := s.table.body(&use.record)

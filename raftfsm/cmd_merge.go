@@ -88,7 +88,7 @@ const unknownFate State = 0
 // with the backup's counts whenever it was.
 func (s *state) fateOfTimer(c *command, m *logv1.Merge) State {
 	t := s.findHash(c.namespace, c.id, c.hash)
-	if t.pending {
+	if t.found {
 		return Pending
 	}
 	if end := s.finishedOrReceipt(&t); end != nil && (end.at >= m.TakenMs || end.created == m.Record.CreatedMs) {
@@ -121,7 +121,7 @@ func (s *state) fateOfLetter(c *command, m *logv1.Merge) State {
 	t, first := s.find(c.namespace, saved.laterID()), saved.firstCreated()
 	diedAgain := func(letter *body, _ *logv1.Dead) bool { return letter.decodedExtra().FirstCreatedMs == first }
 	switch end := s.finishedOrReceipt(&t); {
-	case t.pending && s.edit(&t).extra.FirstCreatedMs == first:
+	case t.found && s.edit(&t).extra.FirstCreatedMs == first:
 		return Pending
 	case s.hasLetter(t.namespace, t.id, diedAgain):
 		return Dead
@@ -146,7 +146,7 @@ func (e *edit) laterID() string {
 // goneLetters returns the firstCreated of the dead letters that purgedNamespace or redrivenNamespace remembers under an ID.
 func (s *state) goneLetters(namespace, id string) []int64 {
 	t := s.find(namespace, id)
-	if !t.pending || t.record.nextDue <= s.clock {
+	if !t.found || t.record.nextDue <= s.clock {
 		return nil
 	}
 	return s.edit(&t).extra.GoneLetters

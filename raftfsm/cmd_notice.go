@@ -130,7 +130,7 @@ func (s *state) placeForNotice(about *target, kind NoticeKind, from int64) (t ta
 			return target{}, 0, false
 		}
 		t = s.find(about.namespace, id)
-		if !t.pending && s.finishedItem(&t) == nil {
+		if !t.found && s.finishedItem(&t) == nil {
 			return t, number, true
 		}
 	}
@@ -158,7 +158,7 @@ func (sm *machine) withdrawNotice(about *target, kind NoticeKind, number int64) 
 
 // isNotice tells a notice, or its dead letter, from a client's timer that has taken its ID.
 func (s *state) isNotice(t *target, kind NoticeKind) bool {
-	return t.pending && wire.HasPairs(s.table.body(&t.record).labels, kind.labels())
+	return t.found && wire.HasPairs(s.table.body(&t.record).labels, kind.labels())
 }
 
 // inheritNotices lets a timer that replaces another withdraw the other's notices. A full namespace can still replace its

@@ -23,13 +23,13 @@ func (sm *machine) schedule(c *command, m *logv1.Schedule, r *Result) {
 		return
 	}
 	if !sm.s.replayResult(c, r) {
-		sm.scheduleNow(c, m, r)
+		sm.applySchedule(c, m, r)
 		sm.s.rememberResult(c, r)
 	}
 }
 
-// scheduleNow applies a Schedule that is valid and is no repetition of an earlier request.
-func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
+// applySchedule applies a Schedule that is valid and is no repetition of an earlier request.
+func (sm *machine) applySchedule(c *command, m *logv1.Schedule, result *Result) {
 	s := sm.s
 	t := target{namespace: c.namespace, id: c.id, hash: c.hash}
 	s.lookUp(&t)
@@ -44,7 +44,7 @@ func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 			result.Due = t.record.dueBy(c.knownDue)
 		}
 	default:
-		if t.pending {
+		if t.found {
 			sm.reportInFlight(&t, m.Firing, result)
 		}
 		if m.Imported != nil {
@@ -60,9 +60,9 @@ func (sm *machine) scheduleNow(c *command, m *logv1.Schedule, result *Result) {
 func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 	old := &t.record
 	switch {
-	case !t.pending && m.ExpectedRevision != 0:
+	case !t.found && m.ExpectedRevision != 0:
 		return &Result{Code: RevisionMismatch, Detail: revisionText(0)}
-	case !t.pending:
+	case !t.found:
 		return nil
 	case m.ExpectedRevision != 0 && m.ExpectedRevision != old.revision:
 		return &Result{Code: RevisionMismatch, Revision: old.revision, Detail: revisionText(old.revision)}
@@ -76,13 +76,13 @@ func scheduleDecided(t *target, m *logv1.Schedule) *Result {
 
 // create puts the timer of a schedule in the target's place, and returns its revision.
 func (sm *machine) create(t *target, c *command, m *logv1.Schedule) uint64 {
-	if t.pending {
+	if t.found {
 		sm.s.inheritNotices(t, m)
 	}
 	var r record
 	var b body
 	sm.recordOf(c, m, &r, &b)
-	if t.pending {
+	if t.found {
 		sm.change(t, &r, &b)
 	} else {
 		sm.add(t, &r, &b)
@@ -218,7 +218,7 @@ func capAtBound(due, bound int64) (int64, uint32) {
 
 // touch applies a touch that the leader has written into the log.
 func (sm *machine) touch(t *target, c *command, m *logv1.Schedule) Result {
-	if !t.pending {
+	if !t.found {
 		if end := sm.s.finishedItem(t); end != nil && (end.state == Fired || end.state == Dead) {
 			return sm.touchFirst(t, c, m, AnswerFiredBefore)
 		}

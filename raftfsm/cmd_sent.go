@@ -82,7 +82,7 @@ func (s *state) standInOf(t *target) target {
 // awaitingAnswer finds the timer, or the stand-in, that waits for the answer to a run with a revision in its token.
 func (s *state) awaitingAnswer(t *target, revision uint64) target {
 	for _, candidate := range []target{*t, s.standInOf(t)} {
-		if !candidate.pending || !s.table.profiles[candidate.record.profile].extra {
+		if !candidate.found || !s.table.profiles[candidate.record.profile].extra {
 			continue
 		}
 		x := s.edit(&candidate).extra
@@ -113,11 +113,11 @@ type answer struct {
 // recordAnswer applies the answer to an at-most-once run. If none is awaited, the result is the refusal of its token.
 func (sm *machine) recordAnswer(t *target, a answer, refusal Result) Result {
 	holder := sm.s.awaitingAnswer(t, a.revision)
-	if !holder.pending {
+	if !holder.found {
 		return refusal
 	}
 	e := sm.s.edit(&holder)
-	timer := target{namespace: t.namespace, id: t.id, slot: holder.slot, pending: true, record: holder.record}
+	timer := target{namespace: t.namespace, id: t.id, slot: holder.slot, found: true, record: holder.record}
 	sm.updateHealth(&timer, e, func(m monitored) { sm.countAnswer(m, e.extra.Sent, a) })
 	if !e.extra.AwaitsAnswer {
 		sm.putHealth(t, e)
@@ -165,7 +165,7 @@ func (s *state) putStandIn(standIn *target, e *edit) {
 // amendEnd lets a timer end anew, now that an answer has come, with the health of its stand-in.
 func (s *state) amendEnd(t *target, standIn *edit, a answer) {
 	it := s.finishedOrReceipt(t)
-	if t.pending || it == nil || it.created != standIn.body.created {
+	if t.found || it == nil || it.created != standIn.body.created {
 		return // a later timer has the ID
 	}
 	l := it.decodeLife()

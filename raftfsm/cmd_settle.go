@@ -182,7 +182,7 @@ func (s *state) checkDelivery(t *target, m interface {
 
 // tokenMatches reports whether a token of the revision and attempt is good for the target.
 func (s *state) tokenMatches(t *target, revision uint64, attempt uint32) bool {
-	if !t.pending || t.record.attempt != attempt {
+	if !t.found || t.record.attempt != attempt {
 		return false
 	}
 	p := &s.table.profiles[t.record.profile]
@@ -198,7 +198,7 @@ func (s *state) checkUnchanged(t *target, revision uint64, attempt uint32) *Resu
 	if r := validKey(t.namespace, t.id); r != nil {
 		return r
 	}
-	if !t.pending || s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt {
+	if !t.found || s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt {
 		return stale(t)
 	}
 	return nil
@@ -214,7 +214,7 @@ func futureEpoch(t *target, tokenEpoch, epoch uint64) *Result {
 }
 
 func stale(t *target) *Result {
-	if !t.pending {
+	if !t.found {
 		return &Result{Code: StaleToken, Detail: "no such timer is pending"}
 	}
 	r := &t.record

@@ -25,7 +25,7 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 	if m, ok := c.message.(*logv1.Redrive); ok && len(m.Keys) == 1 {
 		t, before.Key = s.find(deadLetterNamespace(c.namespace), m.Keys[0]), m.Keys[0]
 	}
-	if !t.pending {
+	if !t.found {
 		result.Code = NotFound
 		sm.observer.releaseLocks(epoch, c)
 		return
@@ -36,7 +36,7 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 		id, _ = e.redrivenID() // if there is none, the command says so
 	}
 	kept := s.find(copies, id)
-	if kept.pending {
+	if kept.found {
 		sm.observer.releaseLocks(epoch, c)
 		return
 	}
@@ -62,7 +62,7 @@ func (sm *machine) applyForJob(epoch uint64, c *command, result *Result) {
 func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
 	s := sm.s
 	kept := s.find(JobNamespace(t.namespace, m.Job), t.id)
-	if !kept.pending {
+	if !kept.found {
 		return Result{Code: NotFound}
 	}
 	e := s.edit(&kept)
@@ -74,24 +74,24 @@ func (sm *machine) undo(t *target, c *command, m *logv1.Undo) Result {
 		_ = s.setRearmedTimes(&kept, e, m.Rearm) // if the copy has changed since, the next pass over the table re-arms the timer
 	}
 	switch {
-	case before.GetCancelled() && !t.pending:
+	case before.GetCancelled() && !t.found:
 		sm.recordReturn(t, e)
 		s.dropReceipt(t)
 		s.refile(t, e, s.revise())
 		sm.add(t, &e.record, &e.body)
-	case t.pending && t.record.revision == kept.record.revision && !m.Firing:
+	case t.found && t.record.revision == kept.record.revision && !m.Firing:
 		if before.GetKey() == "" && (!before.GetResumed() || s.level >= ownChangesLevel) {
 			sm.keepHealth(t, e)
 		}
 		sm.putBack(t, e, before.GetKey())
-	case t.pending && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
-		sm.pauseNow(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
+	case t.found && before.GetResumed() && s.table.body(&t.record).created == e.body.created:
+		sm.applyPause(t, &logv1.Pause{Freeze: e.extra.Frozen, Firing: m.Firing}, c.knownDue)
 		before.Revision = 0
 	default:
 		return Result{Code: RevisionMismatch, Revision: t.record.revision}
 	}
 	s.remove(&kept)
-	if earlier := s.copyAt(t, before.GetRevision()); earlier.pending && before.GetKey() == "" { // the timer is as that job left it
+	if earlier := s.copyAt(t, before.GetRevision()); earlier.found && before.GetKey() == "" { // the timer is as that job left it
 		e := s.edit(&earlier)
 		s.refile(&earlier, e, s.revision)
 		s.replace(&earlier, &e.record, &e.body)
@@ -130,7 +130,7 @@ func (sm *machine) keepHealth(t *target, kept *edit) {
 func (s *state) invalidateUndoCopies(t *target, revision uint64) {
 	var copies []target
 	for job := range s.sideRecords.jobs[t.namespace] {
-		if kept := s.find(job, t.id); kept.pending && s.edit(&kept).extra.Before.Cancelled {
+		if kept := s.find(job, t.id); kept.found && s.edit(&kept).extra.Before.Cancelled {
 			copies = append(copies, kept)
 		}
 	}
@@ -149,11 +149,11 @@ func (s *state) invalidateUndoCopies(t *target, revision uint64) {
 func (s *state) copyAt(t *target, revision uint64) (found target) {
 	jobs := JobNamespace(t.namespace, "")
 	for namespace := range s.sideRecords.of {
-		if !strings.HasPrefix(namespace, jobs) || found.pending && found.namespace < namespace {
+		if !strings.HasPrefix(namespace, jobs) || found.found && found.namespace < namespace {
 			continue
 		}
 		kept := s.find(namespace, t.id)
-		if kept.pending && kept.record.revision == revision && s.edit(&kept).extra.Before != nil {
+		if kept.found && kept.record.revision == revision && s.edit(&kept).extra.Before != nil {
 			found = kept
 		}
 	}
@@ -184,11 +184,11 @@ func (s *state) refreshPauseCopy(was *target) {
 		return
 	}
 	t := s.findHash(was.namespace, was.id, was.hash)
-	if !t.pending || t.record.revision == was.record.revision {
+	if !t.found || t.record.revision == was.record.revision {
 		return
 	}
 	kept := s.copyAt(&t, was.record.revision)
-	if !kept.pending || s.edit(&kept).extra.Paused { // the job has not paused the timer
+	if !kept.found || s.edit(&kept).extra.Paused { // the job has not paused the timer
 		return
 	}
 	e := s.edit(&t)
@@ -218,11 +218,11 @@ func (c *command) firesNothing() bool {
 // keepUndoable is called after the cluster has changed a timer without firing it. An undo would take the timer's new
 // revision for a client's change, so the copy of the last job gets it too. The target is the timer as it was before.
 func (s *state) keepUndoable(was *target) {
-	if !was.pending || s.sideRecords.count == 0 {
+	if !was.found || s.sideRecords.count == 0 {
 		return
 	}
 	t, kept := s.find(was.namespace, was.id), s.copyAt(was, was.record.revision)
-	if !t.pending || !kept.pending || t.record.revision == was.record.revision {
+	if !t.found || !kept.found || t.record.revision == was.record.revision {
 		return
 	}
 	e := s.edit(&kept)

@@ -93,11 +93,11 @@ const (
 )
 
 // leeway is how long before the due time of its record a timer may need a correction.
-func (g Header) leeway() int64 {
+func (h Header) leeway() int64 {
 	switch {
-	case g.slack > 0:
-		return g.slack + correctAhead
-	case g.local:
+	case h.slack > 0:
+		return h.slack + correctAhead
+	case h.local:
 		return zoneShiftMillis
 	}
 	return 0

@@ -59,33 +59,33 @@ func (f *FSM) noteFetched(name string, found *farRecord) {
 	}
 }
 
-// want adds a timer to the names that are to be fetched, if it may be far.
-func (s *state) want(names []string, namespace, id string) []string {
-	if id == "" || s.far.timers == 0 || !s.far.mayHave(namespace, id) || s.findInTable(namespace, id).pending {
+// appendIfFar adds a timer to the names that are to be fetched, if it may be far.
+func (s *state) appendIfFar(names []string, namespace, id string) []string {
+	if id == "" || s.far.timers == 0 || !s.far.mayHave(namespace, id) || s.findInTable(namespace, id).found {
 		return names
 	}
 	return append(names, farName(namespace, id))
 }
 
-// wantFor adds the timers that a command names.
-func (s *state) wantFor(names []string, c *command) []string {
+// appendFarNamedBy adds the timers that a command names.
+func (s *state) appendFarNamedBy(names []string, c *command) []string {
 	switch m := c.message.(type) {
 	case *logv1.Atomic:
 		for i := range c.parts {
-			names = s.wantFor(names, &c.parts[i])
+			names = s.appendFarNamedBy(names, &c.parts[i])
 		}
 	case *logv1.Import:
 		for _, key := range m.Gone {
-			names = s.want(names, key.Key, key.Value)
+			names = s.appendIfFar(names, key.Key, key.Value)
 		}
 		for _, r := range m.Records {
-			names = s.want(names, r.GetTimer().GetNamespace(), r.GetTimer().GetId())
+			names = s.appendIfFar(names, r.GetTimer().GetNamespace(), r.GetTimer().GetId())
 		}
 		for _, end := range m.Finished {
-			names = s.want(names, end.Namespace, end.Id)
+			names = s.appendIfFar(names, end.Namespace, end.Id)
 		}
 	}
-	return s.want(names, c.namespace, c.id)
+	return s.appendIfFar(names, c.namespace, c.id)
 }
 
 // fetch brings the timers of some names into the table, up to maxFetchBytes, and returns the loan that has them. It lets
@@ -150,7 +150,7 @@ func (f *FSM) giveBack(since loan) {
 func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	s := f.s
 	t := s.findInTable(splitFarName(hidden.name))
-	if !t.pending || t.record.revision != hidden.revision || !s.far.strays && !f.s.owns(&t.record) {
+	if !t.found || t.record.revision != hidden.revision || !s.far.strays && !f.s.owns(&t.record) {
 		return false
 	}
 	timer := s.table.farRecordOf(&t.record)
@@ -165,7 +165,9 @@ func (f *FSM) giveBackTimer(hidden tombstone) bool {
 }
 
 // fetchTimer is fetch for one timer.
-func (f *FSM) fetchTimer(namespace, id string) loan { return f.fetch(f.s.want(nil, namespace, id)) }
+func (f *FSM) fetchTimer(namespace, id string) loan {
+	return f.fetch(f.s.appendIfFar(nil, namespace, id))
+}
 
 // fetchForApply is fetch for the commands of an entry.
 func (f *FSM) fetchForApply(cmds []command) loan {
@@ -174,7 +176,7 @@ func (f *FSM) fetchForApply(cmds []command) loan {
 	}
 	var names []string
 	for i := range cmds {
-		names = f.s.wantFor(names, &cmds[i])
+		names = f.s.appendFarNamedBy(names, &cmds[i])
 	}
 	return f.fetch(names)
 }
@@ -191,8 +193,8 @@ func (f *FSM) fetchForLeader(cmds []*Command) loan {
 		plain := m != nil && m.IfExists == ifExistsFail && !MayAnswer(cmd)
 		if !plain && cmd.GetImport() == nil {
 			var c command
-			c.of(cmd)
-			names = f.s.wantFor(names, &c)
+			c.setFrom(cmd)
+			names = f.s.appendFarNamedBy(names, &c)
 		}
 	}
 	return f.fetch(names)
@@ -213,8 +215,8 @@ func (f *FSM) ReadSizes(cmds []*Command) []int {
 				continue // answers are about timers in memory, and whoever makes an Import bounds it
 			}
 			var c command
-			c.of(cmd)
-			names[i] = f.s.wantFor(nil, &c)
+			c.setFrom(cmd)
+			names[i] = f.s.appendFarNamedBy(nil, &c)
 			if store == nil && len(names[i]) > 0 {
 				store = f.s.far.store.View()
 			}

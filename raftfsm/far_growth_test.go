@@ -123,10 +123,10 @@ func TestAChangeThatKeepsAFarTimerIsGrowth(t *testing.T) {
 			t.Errorf("%s: the question has kept its timer: %+v", name, stats)
 		}
 		var named command
-		named.of(c.command)
+		named.setFrom(c.command)
 		r := g.one(1, now, c.command)
 		g.spill(nil)
-		if stays := g.f.s.findInTable(DefaultNamespace, named.id).pending; r.Code != OK || stays != (c.want == LoadedTimers) {
+		if stays := g.f.s.findInTable(DefaultNamespace, named.id).found; r.Code != OK || stays != (c.want == LoadedTimers) {
 			t.Errorf("%s: the result is %+v, and the timer stays in memory: %v", name, r, stays)
 		}
 	}

@@ -143,7 +143,7 @@ func (s *state) checkFar() error {
 			return true
 		}
 		counted.count(c, c.sum(&s.scratch), 1)
-		if s.findInTable(c.profile.namespace, c.body.id).pending || s.far.absent.has(c.name) || c.at.before(s.far.next) {
+		if s.findInTable(c.profile.namespace, c.body.id).found || s.far.absent.has(c.name) || c.at.before(s.far.next) {
 			wrong = fmt.Errorf("%q is in the store, and in the table, known to be absent or passed by the loader", c.name)
 		}
 		return wrong == nil

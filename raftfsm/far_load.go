@@ -88,8 +88,8 @@ func readForLoad(store farstore.View, from position, until int64) (timers []farR
 func (f *FSM) moveNext(to position) {
 	c := &f.s.far
 	c.next = to
-	for c.held.Len() > 0 && c.held.Min().at.before(to) {
-		slot := c.held.Pop().item
+	for c.waitingSlots.Len() > 0 && c.waitingSlots.Min().at.before(to) {
+		slot := c.waitingSlots.Pop().item
 		if r := f.s.table.at(slot); r.where != 0 {
 			f.arm(slot, &r)
 		}

@@ -34,7 +34,7 @@ func TestFarTimersAreNotHeldForTheLoader(t *testing.T) {
 	g.f.o.Now = func() int64 { return now }
 	g.spillTimers(1)
 	g.must(OK, schedule("far", day))
-	if ok, held := g.describe("far").OK, g.f.s.far.held.Len(); !ok || held > 0 {
+	if ok, held := g.describe("far").OK, g.f.s.far.waitingSlots.Len(); !ok || held > 0 {
 		t.Errorf("a day before it is due the timer is OK: %v, and %d slots are held", ok, held)
 	}
 	now = day

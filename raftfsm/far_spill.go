@@ -79,11 +79,11 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 
-	var far int64
+	var spillable int64
 	if s.horizon > 0 {
-		far = p.choose(beyond, part, limits.Most)
+		spillable = p.choose(beyond, part, limits.Most)
 	}
-	if !p.isWorthwhile(far-estimate, limits.Least) {
+	if !p.isWorthwhile(spillable-estimate, limits.Least) {
 		return 0, nil
 	}
 	err := p.hide(ctx)
@@ -120,7 +120,7 @@ func (p *spill) inSteps(n int, do func(i int)) {
 }
 
 // choose takes timers that wake beyond an instant, up to so much memory. It returns the memory of all such timers.
-func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
+func (p *spill) choose(beyond int64, part Part, most int64) (spillable int64) {
 	v := &p.view
 	var slots []uint32
 	for slot := range uint32(len(v.pages) * pageSize) {
@@ -134,13 +134,13 @@ func (p *spill) choose(beyond int64, part Part, most int64) (far int64) {
 		if v.header(&r).slack > 0 && p.hasUnwrittenTouch(slot, &r) {
 			continue // it could not leave, and would take the place of another in each spill
 		}
-		if far < most {
+		if spillable < most {
 			slots = append(slots, slot)
 		}
-		far += v.memoryOf(&r)
+		spillable += v.memoryOf(&r)
 	}
 	p.readChosen(slots)
-	return far
+	return spillable
 }
 
 // readChosen reads the chosen timers. A spilled is larger than most timers, so their slice is not left to grow.

@@ -112,7 +112,7 @@ func (w *flight) stir() {
 	}
 }
 
-func (w *flight) has(id string) bool { return w.f.s.find("default", id).pending }
+func (w *flight) has(id string) bool { return w.f.s.find("default", id).found }
 
 // fire does for a timer what the executor would, and returns what was dispatched.
 func (w *flight) fire(id string) *Record {

@@ -91,8 +91,8 @@ func (f *FSM) growthOfOne(cmd *Command) Growth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var c command
-	c.of(cmd)
-	wasInTable := f.s.findInTable(c.namespace, c.id).pending
+	c.setFrom(cmd)
+	wasInTable := f.s.findInTable(c.namespace, c.id).found
 	defer f.giveBack(f.fetchTimer(c.namespace, c.id))
 	return f.leader.growthOf(cmd, &c, wasInTable)
 }
@@ -185,7 +185,7 @@ func (f *FSM) OutdatedFar(from string, now int64) (page OutdatedPage) {
 	}
 	l := f.readerOf(&st.view).leader
 	for _, timer := range st.timers {
-		t := target{slot: noSlot, pending: true, record: timer.record}
+		t := target{slot: noSlot, found: true, record: timer.record}
 		if f.s.far.hidden[timer.name] == 0 && l.mayBeOutdated(&t.record) {
 			l.collectOutdated(&t, now, &page)
 		}
@@ -252,7 +252,7 @@ func (f *FSM) Locate(tokens []Token, out []Ref) []Ref {
 		k := &tokens[i]
 		t := f.s.find(namespaceOrDefault(k.Namespace), k.ID)
 		ref := Ref{}
-		if t.pending && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
+		if t.found && f.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
 			ref = Ref{Slot: t.slot, Revision: k.Revision, Accepted: t.record.accepted}
 		}
 		out = append(out, ref)

@@ -41,7 +41,7 @@ func (f *FSM) UsageOf(namespace, id string) Usage {
 	defer f.mu.Unlock()
 	defer f.giveBack(f.fetchTimer(namespace, id))
 	t := f.s.find(namespace, id)
-	if !t.pending {
+	if !t.found {
 		return Usage{}
 	}
 	c := f.s.table.body(&t.record)

@@ -207,7 +207,7 @@ func (r *replica) slot(id string) uint32 {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	t := r.f.s.find("default", id)
-	if !t.pending {
+	if !t.found {
 		r.t.Fatalf("%s is not pending", id)
 	}
 	return t.slot

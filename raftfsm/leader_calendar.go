@@ -63,7 +63,7 @@ func (l *leader) exceptedAt(t *target, e *edit, tick int64) *logv1.Excepted {
 // exceptedByMove is exceptedAt for a reschedule. The day of a frozen timer's run is open until its resume.
 func (l *leader) exceptedByMove(m *logv1.Reschedule) *logv1.Excepted {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	if !t.pending || !l.s.table.header(&t.record).Recurs || m.DueMs < minDueMillis || m.DueMs > maxDueMillis {
+	if !t.found || !l.s.table.header(&t.record).Recurs || m.DueMs < minDueMillis || m.DueMs > maxDueMillis {
 		return nil
 	}
 	if e := l.s.edit(&t); !e.extra.Frozen {
@@ -74,7 +74,7 @@ func (l *leader) exceptedByMove(m *logv1.Reschedule) *logv1.Excepted {
 
 // exceptedByResume is exceptedAt for the resume of a frozen timer.
 func (l *leader) exceptedByResume(t *target) *logv1.Excepted {
-	if !t.pending {
+	if !t.found {
 		return nil
 	}
 	if e := l.s.edit(t); e.extra.Frozen {
@@ -85,7 +85,7 @@ func (l *leader) exceptedByResume(t *target) *logv1.Excepted {
 
 // exceptedByApply is exceptedAt for the run that an apply leaves waiting. A run that a consumer has goes on.
 func (l *leader) exceptedByApply(t *target, m *logv1.Schedule, next, now int64) *logv1.Excepted {
-	if !t.pending || m.Extra.GetRepeat().GetExcept() == "" || l.outRevision(t) != 0 {
+	if !t.found || m.Extra.GetRepeat().GetExcept() == "" || l.revisionInFlight(t) != 0 {
 		return nil
 	}
 	e := l.s.edit(t)

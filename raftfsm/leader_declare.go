@@ -31,7 +31,7 @@ func (l *leader) prepareApply(epoch uint64, c *Command, m *logv1.Schedule) *Resu
 		m.Apply.OffsetMs = l.offsetAfter(&t, m, now)
 	}
 	c.Excepted = l.exceptedByApply(&t, m, m.Apply.NextMs, now)
-	m.OutRevision = l.outRevision(&t)
+	m.OutRevision = l.revisionInFlight(&t)
 	m.Hold = l.lockDelivery(epoch, &t)
 	return nil
 }
@@ -56,7 +56,7 @@ func (l *leader) hasEnded(m *logv1.Schedule, now int64) bool {
 // offsetAfter is where in its window the next run lies best once the apply has changed the timer.
 func (l *leader) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
 	x := m.Extra
-	if !t.pending || x.WindowMs <= 0 || x.WindowMs > MaxWindowMillis {
+	if !t.found || x.WindowMs <= 0 || x.WindowMs > MaxWindowMillis {
 		return 0
 	}
 	e := l.s.edit(t)
@@ -71,7 +71,7 @@ func (l *leader) offsetAfter(t *target, m *logv1.Schedule, now int64) int64 {
 // back has missed the due time that it had, if nothing has fired meanwhile.
 func (l *leader) nextByRule(t *target, m *logv1.Schedule, now int64) int64 {
 	r := proto.CloneOf(m.Extra.Repeat)
-	if t.pending {
+	if t.found {
 		e := l.s.edit(t)
 		old := e.extra.Repeat
 		if l.s.keepsGrid(old, m, now) {
@@ -101,11 +101,11 @@ func (l *leader) plan(t *target, m *logv1.Schedule, now int64) *Result {
 	if m.Extra.GetRepeat() == nil || l.o.Rules == nil {
 		return invalid("repeat", "an apply has one")
 	}
-	if !t.pending && l.hasEnded(m, now) {
+	if !t.found && l.hasEnded(m, now) {
 		return &Result{Answer: AnswerEnded}
 	}
 	next := l.nextByRule(t, m, now)
-	if !t.pending {
+	if !t.found {
 		return &Result{Due: next, Answer: AnswerMade}
 	}
 	e := l.s.edit(t)
@@ -136,7 +136,7 @@ func (n *recentApplies) of(slot uint32) *recentApply { return &n[slot%uint32(len
 // would keep a run that is due from its consumers.
 func (l *leader) applyYields(m *logv1.Schedule, now int64) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	if !t.pending || t.record.nextDue > now || l.s.table.profiles[t.record.profile].parked {
+	if !t.found || t.record.nextDue > now || l.s.table.profiles[t.record.profile].parked {
 		return false
 	}
 	flags, last := l.flags.At(t.slot), l.recentApplies.of(t.slot)

@@ -97,14 +97,14 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 		now = l.o.TestClock(p.namespace)
 	}
 	c := l.s.table.body(r)
-	switch g := headerOf(r, &c); {
-	case g.Expiry != 0 && now >= g.Expiry:
+	switch h := headerOf(r, &c); {
+	case h.Expiry != 0 && now >= h.Expiry:
 		return PastExpiry
-	case g.Recurs && (g.Spawns || r.attempt == 0 && l.hasMisfired(&c, now)):
+	case h.Recurs && (h.Spawns || r.attempt == 0 && l.hasMisfired(&c, now)):
 		return Missed
-	case g.AtMostOnce:
+	case h.AtMostOnce:
 		return Ahead
-	case g.follows && l.waitsForNotice(slot, r):
+	case h.follows && l.waitsForNotice(slot, r):
 		return Refused
 	}
 	return Deliver
@@ -123,7 +123,7 @@ func (l *leader) waitsForLoader(slot uint32, r *record) bool {
 	case l.o.Now != nil && r.nextDue > l.o.Now()+holdAheadMillis:
 		return false // it is asked about again before it fires
 	}
-	c.held.Push(positioned[uint32]{at: at, item: slot})
+	c.waitingSlots.Push(positioned[uint32]{at: at, item: slot})
 	return true
 }
 
@@ -138,7 +138,7 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 			return false
 		}
 		t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
-		if t.pending && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.isRecurringAt(&t, c.Revision, c.Attempt)) {
+		if t.found && (l.s.table.profiles[t.record.profile].retry.Lease < lease || l.isRecurringAt(&t, c.Revision, c.Attempt)) {
 			return false
 		}
 	}
@@ -152,13 +152,13 @@ func (l *leader) mayWait(lease int64, answers []*Command) bool {
 // A receiver of webhooks gets them strictly one after the other. The consumers of a queue choose their own concurrency,
 // and may take several in one call, so there a notice waits only for one whose attempt has failed.
 
-// awaitedNotice finds an earlier notice that must be delivered before a timer. It is not pending if there is none.
+// awaitedNotice finds an earlier notice that must be delivered before a timer. It is not found if there is none.
 func (s *state) awaitedNotice(r *record) target {
 	c := s.table.body(r)
 	x := c.decodedExtra()
 	for _, id := range x.GetFollows() {
 		earlier := s.find(s.table.namespace(r), id)
-		if earlier.pending && !s.table.profiles[earlier.record.profile].parked && (x.Webhook != "" || earlier.record.attempt > 0) {
+		if earlier.found && !s.table.profiles[earlier.record.profile].parked && (x.Webhook != "" || earlier.record.attempt > 0) {
 			return earlier
 		}
 	}
@@ -169,7 +169,7 @@ func (s *state) awaitedNotice(r *record) target {
 // be over.
 func (l *leader) waitsForNotice(slot uint32, r *record) bool {
 	earlier := l.s.awaitedNotice(r)
-	if !earlier.pending {
+	if !earlier.found {
 		return false
 	}
 	if l.waitingNotices == nil {
@@ -198,7 +198,7 @@ func (l *leader) armWaitingNotices(ended uint32) {
 
 func (l *leader) prepareTestClock(m *Command) {
 	var c command
-	c.of(m)
+	c.setFrom(m)
 	m.TestClockMs = l.o.TestClock(c.namespace)
 	l.now = m.TestClockMs
 	switch k := c.message.(type) { // the clock has stood still since
@@ -242,13 +242,13 @@ func (l *leader) scanTestClock(namespace string, opens func(queue string) int64,
 		if p.namespace != namespace || p.parked {
 			return p.namespace == namespace
 		}
-		g := t.header(&r)
-		expiry := cmp.Or(g.Expiry, maxDueMillis)
-		due := min(max(l.trueDue(slot, &r, g), opens(p.queue)), expiry)
+		h := t.header(&r)
+		expiry := cmp.Or(h.Expiry, maxDueMillis)
+		due := min(max(l.trueDue(slot, &r, h), opens(p.queue)), expiry)
 		if due <= now && l.flags.At(slot) == 0 {
 			l.arm(slot, &r)
 		}
-		if g.Spawns {
+		if h.Spawns {
 			c := t.body(&r)
 			if quotaLeft.Timers < 1 || quotaLeft.Bytes < c.runQuotaBytes() {
 				due = expiry

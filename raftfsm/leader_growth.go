@@ -33,8 +33,8 @@ const sameSizeSlack = 64
 // growthOf is FSM.GrowthOf for a command that is no batch. wasInTable is about its timer before that was fetched.
 func (l *leader) growthOf(cmd *Command, c *command, wasInTable bool) Growth {
 	t := l.s.find(c.namespace, c.id)
-	onDisk := t.pending && !wasInTable
-	spillable := t.pending && l.isSpillable(&t)
+	onDisk := t.found && !wasInTable
+	spillable := t.found && l.isSpillable(&t)
 	switch {
 	case l.s.remembers(c):
 		return NoGrowth
@@ -97,7 +97,7 @@ func (l *leader) growthOfSpillable(c *command, t *target) Growth {
 		staysFar = m.Rearm != nil && wakesFar(m.Rearm.NextDueMs)
 	case *logv1.Undo:
 		kept := l.s.findInTable(JobNamespace(t.namespace, m.Job), t.id)
-		if !kept.pending {
+		if !kept.found {
 			return NoGrowth
 		}
 		was := l.s.edit(&kept).extra
@@ -154,7 +154,7 @@ func (l *leader) staysSpillable(t *target, m *logv1.Schedule) bool {
 // enlarges reports whether a schedule makes a timer, or a larger one.
 func (l *leader) enlarges(m *logv1.Schedule) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	if !t.pending {
+	if !t.found {
 		return true
 	}
 	old := l.s.table.body(&t.record)
@@ -164,7 +164,7 @@ func (l *leader) enlarges(m *logv1.Schedule) bool {
 // leavesByproduct reports whether a failed attempt creates a notice, or a dead letter of a recurring timer, which stays.
 func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	if !t.pending || m.Returned {
+	if !t.found || m.Returned {
 		return false
 	}
 	e := l.s.edit(&t)
@@ -175,5 +175,5 @@ func (l *leader) leavesByproduct(m *logv1.Retry) bool {
 // makesRuns reports whether an advance is that of a recurring timer whose runs become timers.
 func (l *leader) makesRuns(m *logv1.Advance) bool {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	return t.pending && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
+	return t.found && l.s.edit(&t).extra.Repeat.GetOverlap() == overlapAllow
 }

@@ -17,7 +17,7 @@ func (l *leader) lockDelivery(epoch uint64, t *target) uint64 {
 	switch {
 	case epoch != l.epoch:
 		return 0
-	case t.pending:
+	case t.found:
 		l.flags.Set(t.slot, l.flags.At(t.slot)+1)
 	default:
 		l.absentLocks[t.key().clone()]++
@@ -30,7 +30,7 @@ func (l *leader) unlockDelivery(epoch, number uint64, t target) bool {
 	if epoch != l.epoch || !l.locks.End(number) {
 		return false
 	}
-	if t.pending {
+	if t.found {
 		n := l.flags.At(t.slot) - 1
 		l.flags.Set(t.slot, n)
 		return n&inflight.LockCount == 0
@@ -63,7 +63,7 @@ func (l *leader) releaseLocks(epoch uint64, c *command) {
 func (l *leader) release(cmds []*Command) {
 	for _, m := range cmds {
 		var c command
-		c.of(m)
+		c.setFrom(m)
 		l.releaseLocks(l.epoch, &c)
 	}
 }
@@ -75,7 +75,7 @@ func (l *leader) markInFlight(tokens []Token) {
 	for i := range tokens {
 		k := &tokens[i]
 		t := l.s.find(namespaceOrDefault(k.Namespace), k.ID)
-		if !t.pending || l.s.table.profiles[t.record.profile].parked {
+		if !t.found || l.s.table.profiles[t.record.profile].parked {
 			continue
 		}
 		if l.s.table.tokenRevision(&t.record) == k.Revision && t.record.attempt == k.Attempt {
@@ -85,9 +85,9 @@ func (l *leader) markInFlight(tokens []Token) {
 	}
 }
 
-// outRevision is the revision that this leader knows a consumer to have; 0 if none.
-func (l *leader) outRevision(t *target) uint64 {
-	if !t.pending || l.flags.At(t.slot)&inflight.InFlight == 0 {
+// revisionInFlight is the revision that this leader knows a consumer to have; 0 if none.
+func (l *leader) revisionInFlight(t *target) uint64 {
+	if !t.found || l.flags.At(t.slot)&inflight.InFlight == 0 {
 		return 0
 	}
 	return l.s.table.tokenRevision(&t.record)
@@ -100,7 +100,7 @@ func (l *leader) inFlightBefore(epoch uint64, namespace, id string) bool {
 		return false
 	}
 	t := l.s.find(namespaceOrDefault(namespace), id)
-	return t.pending && l.mayBeInFlight(epoch, &t)
+	return t.found && l.mayBeInFlight(epoch, &t)
 }
 
 // cancelIsLate reports whether a consumer may be at work on the timer, or may get it although it is cancelled.
@@ -126,13 +126,13 @@ func (l *leader) revisionMayBeInFlight(epoch uint64, t *target) bool {
 // is older than the epoch, and was due before the epoch began or within the margin after. For an at-most-once recurring
 // timer the answer is about its previous run.
 func (l *leader) earlierLeaderMayDispatch(epoch uint64, t *target) bool {
-	switch g := l.s.table.header(&t.record); {
-	case g.Spawns:
+	switch h := l.s.table.header(&t.record); {
+	case h.Spawns:
 		return false // it never is
-	case g.AtMostOnce:
+	case h.AtMostOnce:
 		// It is gone when it is dispatched. Of a recurring timer, the due time before may wait for a consumer still,
 		// also by a leader before.
-		return g.Fired
+		return h.Fired
 	}
 	if epoch != l.s.epoch {
 		// The entry that opens the epoch is not applied yet: its clock is at most the one given out now.
@@ -154,7 +154,7 @@ func (s *state) hasLapsed(t *target) bool {
 // have delivered it in time and crashed, and the log does not show that. The run is too late to be delivered again, but
 // its consumer gets one lease from the failover on to ack or nack it. The executor asks again every second.
 func (l *leader) awaitsEarlierAnswer(epoch uint64, t *target) bool {
-	if !t.pending || l.o.TestClock != nil || !l.mayBeInFlight(epoch, t) {
+	if !t.found || l.o.TestClock != nil || !l.mayBeInFlight(epoch, t) {
 		return false
 	}
 	e := l.s.edit(t)

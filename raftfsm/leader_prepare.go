@@ -36,7 +36,7 @@ func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
 	}
 	if o := &l.s.ownership; o.Closed || o.Modulus != 0 { // of a timer that is elsewhere no token is known to be stale
 		var named command
-		named.of(c)
+		named.setFrom(c)
 		if r := l.s.refuseFenced(&named); r != nil {
 			return r
 		}
@@ -50,15 +50,15 @@ func (l *leader) prepareCommand(epoch uint64, c *Command) *Result {
 		return l.prepareReschedule(epoch, c, k.Reschedule)
 	case *logv1.Command_Cancel:
 		t := l.s.find(namespaceOrDefault(k.Cancel.Namespace), k.Cancel.Id)
-		k.Cancel.Firing = t.pending && l.cancelIsLate(epoch, &t)
+		k.Cancel.Firing = t.found && l.cancelIsLate(epoch, &t)
 		k.Cancel.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Pause:
 		t := l.s.find(namespaceOrDefault(k.Pause.Namespace), k.Pause.Id)
-		k.Pause.Firing = t.pending && l.mayBeInFlight(epoch, &t)
+		k.Pause.Firing = t.found && l.mayBeInFlight(epoch, &t)
 		k.Pause.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Undo:
 		t := l.s.find(namespaceOrDefault(k.Undo.Namespace), k.Undo.Id)
-		k.Undo.Firing = t.pending && l.revisionMayBeInFlight(epoch, &t)
+		k.Undo.Firing = t.found && l.revisionMayBeInFlight(epoch, &t)
 		k.Undo.Rearm = l.rearmOfCopy(k.Undo)
 		k.Undo.Hold = l.lockDelivery(epoch, &t)
 	case *logv1.Command_Resume:
@@ -160,7 +160,7 @@ func (l *leader) prepareReschedule(epoch uint64, c *Command, m *logv1.Reschedule
 func (l *leader) prepareComplete(epoch uint64, c *logv1.Complete) *Result {
 	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
-		if !c.Ahead && l.s.awaitingAnswer(&t, c.Revision).pending {
+		if !c.Ahead && l.s.awaitingAnswer(&t, c.Revision).found {
 			return nil
 		}
 		return r
@@ -191,7 +191,7 @@ func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
 	if ack.Note == "" {
 		return
 	}
-	if l.s.level < ReportingLevel || t.pending && l.s.table.reportingOf(&t.record).keepRuns == 0 {
+	if l.s.level < ReportingLevel || t.found && l.s.table.reportingOf(&t.record).keepRuns == 0 {
 		ack.Note = ""
 	}
 }
@@ -199,7 +199,7 @@ func (l *leader) prepareNote(t *target, ack *logv1.Complete) {
 func (l *leader) prepareRetry(epoch uint64, c *logv1.Retry) *Result {
 	t := l.s.find(namespaceOrDefault(c.Namespace), c.Id)
 	if r := l.staleToken(epoch, &t, c.Revision, c.Attempt, c.TokenEpoch); r != nil {
-		if !c.Returned && l.s.awaitingAnswer(&t, c.Revision).pending {
+		if !c.Returned && l.s.awaitingAnswer(&t, c.Revision).found {
 			return nil
 		}
 		return r
@@ -233,7 +233,7 @@ func (l *leader) prepareNextAttempt(t *target, c *logv1.Retry) *Result {
 		return r
 	}
 	policy := policyOf(nil)
-	if t.pending {
+	if t.found {
 		policy = l.s.table.profiles[t.record.profile].retry
 	}
 	c.DueMs = l.now + policy.backoff(c.Attempt, t.hashOf(c.Revision))
@@ -293,10 +293,10 @@ func (l *leader) staleToken(epoch uint64, t *target, revision uint64, attempt ui
 
 // staleVerdict refuses what follows from a verdict if the timer has changed or was dispatched since.
 func (l *leader) staleVerdict(epoch uint64, t *target, revision uint64, attempt uint32) *Result {
-	if epoch == l.s.epoch && (!t.pending || l.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
+	if epoch == l.s.epoch && (!t.found || l.s.table.tokenRevision(&t.record) != revision || t.record.attempt != attempt) {
 		return stale(t)
 	}
-	if t.pending && epoch == l.epoch && l.flags.At(t.slot)&inflight.InFlight != 0 {
+	if t.found && epoch == l.epoch && l.flags.At(t.slot)&inflight.InFlight != 0 {
 		return &Result{Code: StaleToken, Revision: t.record.revision, Detail: "it has been handed out"}
 	}
 	return nil

@@ -49,7 +49,7 @@ func (l *leader) outdated(from uint32, now int64) (page OutdatedPage) {
 	page.Next = min(from+outdatedStep, table.length)
 	page.More = page.Next < table.length
 	for slot := from; slot < page.Next; slot++ {
-		t := target{slot: slot, pending: true, record: table.at(slot)}
+		t := target{slot: slot, found: true, record: table.at(slot)}
 		if t.record.where != 0 && l.mayBeOutdated(&t.record) {
 			l.collectOutdated(&t, now, &page)
 		}
@@ -90,7 +90,7 @@ func (l *leader) collectOutdated(t *target, now int64, page *OutdatedPage) {
 
 // prepareRearm computes the new times of a timer, or refuses the command if the timer needs none.
 func (l *leader) prepareRearm(epoch uint64, t *target, c *logv1.Advance) *Result {
-	if !t.pending || epoch != l.s.epoch {
+	if !t.found || epoch != l.s.epoch {
 		return stale(t)
 	}
 	rearm := l.rearmOf(t, l.s.edit(t))
@@ -106,7 +106,7 @@ func (l *leader) prepareRearm(epoch uint64, t *target, c *logv1.Advance) *Result
 // pass over the table looks at it.
 func (l *leader) rearmOfCopy(m *logv1.Undo) *logv1.Rearm {
 	kept := l.s.find(JobNamespace(namespaceOrDefault(m.Namespace), m.Job), m.Id)
-	if !kept.pending {
+	if !kept.found {
 		return nil
 	}
 	e := l.s.edit(&kept)

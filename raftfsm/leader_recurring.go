@@ -176,7 +176,7 @@ func (l *leader) nextAfterMisfire(t *target, e *edit, now int64) *logv1.Next {
 
 // nextAfterPause is where a paused recurring timer goes on; nil if it does not recur, or Apply needs no leader to know.
 func (l *leader) nextAfterPause(t *target) *logv1.Next {
-	if !t.pending || l.o.Rules == nil || !l.s.table.profiles[t.record.profile].parked {
+	if !t.found || l.o.Rules == nil || !l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
 	e := l.s.edit(t)
@@ -254,7 +254,7 @@ func (l *leader) prepareAdvance(epoch uint64, c *logv1.Advance) *Result {
 		if l.s.level >= ReportingLevel { // the result of a run may be applied first, and give the timer a token revision
 			c.Next.Rule = ruleHash(l.s.edit(&t).extra.Repeat)
 		}
-	} else if t.pending && l.s.table.header(&t.record).leeway() > 0 {
+	} else if t.found && l.s.table.header(&t.record).leeway() > 0 {
 		c.Next = l.prepareCorrection(&t)
 	}
 	c.Hold = l.lockDelivery(epoch, &t)

@@ -14,7 +14,7 @@ func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 	written := map[uint64]bool{} // no command overtakes one about its timer
 	for i, cmd := range cmds {
 		var c command
-		c.of(cmd)
+		c.setFrom(cmd)
 		borrowed := l.s.borrow()
 		t, m := l.s.find(c.namespace, c.id), cmd.GetSchedule()
 		if l.o.TestClock != nil {
@@ -29,7 +29,7 @@ func (l *leader) answer(now int64, cmds []*Command) (answers []*Result) {
 		case m.GetTouch() != nil && m.IsDelay:
 			answers[i] = l.absorb(&t, m, now)
 		case m.GetApply() != nil:
-			if r := l.plan(&t, m, now); r.Answer == AnswerUnchanged || r.Answer == AnswerEnded && !t.pending {
+			if r := l.plan(&t, m, now); r.Answer == AnswerUnchanged || r.Answer == AnswerEnded && !t.found {
 				answers[i] = r
 			}
 		}
@@ -59,12 +59,12 @@ func (l *leader) yields(c *Command, now int64) bool {
 		return m.GetApply() != nil && l.applyYields(m, now)
 	}
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
-	if !t.pending || t.record.nextDue > now {
+	if !t.found || t.record.nextDue > now {
 		return false
 	}
-	written, flags := l.s.edit(&t).extra.Touched, l.flags.At(t.slot)
-	waitsAtBound := written.GetBoundMs() == t.record.nextDue && flags&inflight.InFlight == 0
-	return waitsAtBound && (flags&inflight.LockCount != 0 || now < written.GetAtMs()+yieldMillis)
+	written, touch := l.s.edit(&t).extra.Touched, l.flags.At(t.slot)
+	waitsAtBound := written.GetBoundMs() == t.record.nextDue && touch&inflight.InFlight == 0
+	return waitsAtBound && (touch&inflight.LockCount != 0 || now < written.GetAtMs()+yieldMillis)
 }
 
 // unwrittenTouch is the last touch of a timer that was not written.
@@ -74,11 +74,11 @@ type unwrittenTouch struct {
 	closed uint64
 }
 
-func (l *leader) rememberTouch(slot uint32, flags unwrittenTouch) {
+func (l *leader) rememberTouch(slot uint32, touch unwrittenTouch) {
 	if l.touches == nil {
 		l.touches = map[uint32]unwrittenTouch{}
 	}
-	l.touches[slot] = flags
+	l.touches[slot] = touch
 }
 
 // hasUnwrittenTouch reports whether the leader knows of a touch that the record does not have, or is about to write one.
@@ -93,13 +93,13 @@ func (l *leader) hasUnwrittenTouch(slot uint32, r *record, c *body) bool {
 
 // absorb answers a touch that need not be written, and returns nil for any other.
 func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
-	if !t.pending || t.record.attempt > 0 || l.s.table.profiles[t.record.profile].parked {
+	if !t.found || t.record.attempt > 0 || l.s.table.profiles[t.record.profile].parked {
 		return nil
 	}
 	r, c := &t.record, l.s.table.body(&t.record)
-	x, flags := c.decodedExtra(), l.touches[t.slot]
+	x, touch := c.decodedExtra(), l.touches[t.slot]
 	written := x.GetTouched()
-	if written == nil || flags.closed == r.revision || written.BoundMs == 0 && m.Touch.MaxWaitMs != 0 {
+	if written == nil || touch.closed == r.revision || written.BoundMs == 0 && m.Touch.MaxWaitMs != 0 {
 		return nil
 	}
 	due, answer := capAtBound(l.addDelay(now, m.DelayMs), written.BoundMs)
@@ -121,7 +121,7 @@ func (l *leader) absorb(t *target, m *logv1.Schedule, now int64) *Result {
 func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
 	t := l.s.find(namespaceOrDefault(m.Namespace), m.Id)
 	m.Touch.AtMs = l.now
-	m.OutRevision = l.outRevision(&t)
+	m.OutRevision = l.revisionInFlight(&t)
 	m.Hold = l.lockDelivery(epoch, &t)
 	if l.o.TestClock != nil {
 		m.Touch.SlackMs = 0
@@ -133,13 +133,13 @@ func (l *leader) prepareTouch(epoch uint64, m *logv1.Schedule) {
 // nothing fires by what only one process knows.
 
 // trueDue is when a timer is due by all that this replica knows.
-func (l *leader) trueDue(slot uint32, r *record, g Header) int64 {
-	if g.leeway() == 0 || !l.leads() {
+func (l *leader) trueDue(slot uint32, r *record, h Header) int64 {
+	if h.leeway() == 0 || !l.leads() {
 		return r.nextDue
 	}
 	c := l.s.table.body(r)
 	switch x := c.decodedExtra(); {
-	case g.slack > 0:
+	case h.slack > 0:
 		return l.touchedDue(slot, r, x.Touched)
 	case x.Local.DueMs == r.nextDue && r.attempt == 0 && l.o.Rules != nil:
 		return l.o.Rules.Instant(x.Local)
@@ -149,18 +149,18 @@ func (l *leader) trueDue(slot uint32, r *record, g Header) int64 {
 
 // prepareCorrection finds the true due time. Touches that come after it are written.
 func (l *leader) prepareCorrection(t *target) *logv1.Next {
-	flags := l.touches[t.slot]
-	flags.closed = t.record.revision
-	l.rememberTouch(t.slot, flags)
+	touch := l.touches[t.slot]
+	touch.closed = t.record.revision
+	l.rememberTouch(t.slot, touch)
 	return &logv1.Next{DueMs: l.trueDue(t.slot, &t.record, l.s.table.header(&t.record))}
 }
 
 // touchedDue is when a timer is due by its last touch, if this leader has seen that.
 func (l *leader) touchedDue(slot uint32, r *record, written *logv1.Touched) int64 {
 	due := r.nextDue - written.SlackMs
-	switch flags := l.touches[slot]; {
-	case flags.at >= written.AtMs:
-		return min(max(due, flags.due), r.nextDue)
+	switch touch := l.touches[slot]; {
+	case touch.at >= written.AtMs:
+		return min(max(due, touch.due), r.nextDue)
 	case r.revision <= l.revisionBeforeEpoch:
 		return r.nextDue
 	}
@@ -182,9 +182,9 @@ func (l *leader) prepareKnownDue(epoch uint64, m *Command) {
 		return
 	}
 	var c command
-	c.of(m)
+	c.setFrom(m)
 	t := l.s.find(c.namespace, c.id)
-	if !t.pending {
+	if !t.found {
 		return
 	}
 	due := l.trueDue(t.slot, &t.record, l.s.table.header(&t.record))
@@ -194,8 +194,8 @@ func (l *leader) prepareKnownDue(epoch uint64, m *Command) {
 	m.KnownDue = &logv1.KnownDue{Revision: t.record.revision, DueMs: due}
 	if !keeps {
 		// A touch that was only remembered from here on would be lost, and the timer would fire early.
-		flags := l.touches[t.slot]
-		flags.closed = t.record.revision
-		l.rememberTouch(t.slot, flags)
+		touch := l.touches[t.slot]
+		touch.closed = t.record.revision
+		l.rememberTouch(t.slot, touch)
 	}
 }

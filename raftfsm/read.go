@@ -18,7 +18,7 @@ type reader struct {
 // get is FSM.Get.
 func (rd *reader) get(namespace, id string) (Status, bool) {
 	t := rd.s.find(namespace, id)
-	if t.pending {
+	if t.found {
 		st := rd.statusOf(t.slot, &t.record)
 		rd.countShownRuns(st.Record)
 		st.Epochs, st.Returned = rd.s.epochs, rd.leader.returnedOf(namespace, id, st.Record.Created)
@@ -39,7 +39,7 @@ func (rd *reader) get(namespace, id string) (Status, bool) {
 
 // noticeWaitReason is the text for a timer that waits for an earlier notice; empty if it does not wait.
 func (s *state) noticeWaitReason(r *record) string {
-	if earlier := s.awaitedNotice(r); earlier.pending {
+	if earlier := s.awaitedNotice(r); earlier.found {
 		return "the earlier notice " + earlier.id + " must be delivered first"
 	}
 	return ""

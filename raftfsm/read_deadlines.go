@@ -69,7 +69,7 @@ func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
 		tick, ok = rd.leader.o.Rules.Next(timer.Extra.Repeat, p.due-window-1)
 	}
 	if id, refused := childID(timer.ID, tick); ok && refused == nil {
-		if run := rd.s.find(timer.Namespace, id); run.pending {
+		if run := rd.s.find(timer.Namespace, id); run.found {
 			p.Run = rd.statusOf(run.slot, &run.record)
 		}
 	}

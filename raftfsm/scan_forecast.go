@@ -191,7 +191,7 @@ func (f *FSM) sharedDue(v *view, r *record) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t := f.s.findInTable(p.namespace, wire.AsText(v.id(r)))
-	if !t.pending || f.s.table.profiles[t.record.profile].parked {
+	if !t.found || f.s.table.profiles[t.record.profile].parked {
 		return r.nextDue
 	}
 	return f.reader.dueOf(t.slot, &t.record)

@@ -143,7 +143,7 @@ func (w *walk) at(id string, visit func(*visited)) {
 	f, inTable := w.f, false
 	f.locked(func() {
 		t := f.s.findInTable(w.namespace, id)
-		inTable = t.pending
+		inTable = t.found
 		if inTable {
 			visit(&visited{in: &f.reader, slot: t.slot, record: t.record, id: id, choose: f.reader.filterFor(w.query)})
 		}
@@ -164,7 +164,7 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	f := w.f
 	w.stretch = w.read(start, most)
 	rest, last := w.stretch.timers, ""
-	hot := visited{in: &f.reader, choose: f.reader.filterFor(w.query)}
+	inTable := visited{in: &f.reader, choose: f.reader.filterFor(w.query)}
 	onDisk := visited{slot: noSlot}
 	if len(rest) > 0 {
 		_, last = splitFarName(rest[len(rest)-1].name)
@@ -184,14 +184,14 @@ func (w *walk) step(start string, most int, visit func(*visited) bool) (next str
 	}
 	table := &f.s.table
 	w.tableFrom(start, func(slot uint32) bool {
-		hot.slot, hot.record = slot, table.at(slot)
-		hot.id = wire.AsText(table.id(&hot.record))
-		inRange := table.namespace(&hot.record) == w.namespace && strings.HasPrefix(hot.id, w.prefix)
-		if !inRange || w.stretch.more && hot.id > last {
+		inTable.slot, inTable.record = slot, table.at(slot)
+		inTable.id = wire.AsText(table.id(&inTable.record))
+		inRange := table.namespace(&inTable.record) == w.namespace && strings.HasPrefix(inTable.id, w.prefix)
+		if !inRange || w.stretch.more && inTable.id > last {
 			return false
 		}
-		visitFarUpTo(hot.id)
-		stopped = stopped || !visit(&hot)
+		visitFarUpTo(inTable.id)
+		stopped = stopped || !visit(&inTable)
 		return !stopped
 	})
 	visitFarUpTo(last)

@@ -97,10 +97,10 @@ func (e *exporter) farGone(v *farView, p Part) error {
 // true due time if this replica knows it (read.go). As all Imports, they are good until Release.
 func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 	return s.export(func(e *exporter) error {
-		hot, _ := s.sorted(runtime.Gosched)
-		putHotBefore := func(end position) {
-			for ; len(hot) > 0 && !e.stopped && hot[0].order().before(end); hot = hot[1:] {
-				r := record{where: hot[0].where}
+		inTable, _ := s.sorted(runtime.Gosched)
+		putTableBefore := func(end position) {
+			for ; len(inTable) > 0 && !e.stopped && inTable[0].order().before(end); inTable = inTable[1:] {
+				r := record{where: inTable[0].where}
 				r.read(s.view.inner(r.where))
 				if !s.view.profiles[r.profile].isSideRecord() {
 					put(e, &e.Records, withDue(new(recordMessage).of(&s.view, &r), s.f.unchangedDue(&s.view, &r)))
@@ -111,7 +111,7 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 		var waiting minheap.Heap[positioned[*logv1.Record]]
 		putFarUpTo := func(end position) {
 			for waiting.Len() > 0 && !e.stopped && !end.before(waiting.Min().at) {
-				putHotBefore(waiting.Min().at)
+				putTableBefore(waiting.Min().at)
 				put(e, &e.Records, waiting.Pop().item)
 			}
 		}
@@ -123,7 +123,7 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 		})
 		if err == nil {
 			putFarUpTo(lastPosition)
-			putHotBefore(lastPosition)
+			putTableBefore(lastPosition)
 		}
 		return err
 	})
@@ -274,15 +274,15 @@ func (s *Snapshot) Leftovers(p Part) iter.Seq[*logv1.Import] {
 // unchangedDue is the true due time of a snapshot's record. It is known only while the timer is still at that revision;
 // otherwise the result is the stored due time, which is never too early.
 func (f *FSM) unchangedDue(v *view, r *record) int64 {
-	g := v.header(r)
-	if g.leeway() == 0 || v.profiles[r.profile].isSideRecord() {
+	h := v.header(r)
+	if h.leeway() == 0 || v.profiles[r.profile].isSideRecord() {
 		return r.nextDue
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t := f.s.findInTable(v.namespace(r), wire.AsText(v.id(r)))
-	if !t.pending || t.record.revision != r.revision {
+	if !t.found || t.record.revision != r.revision {
 		return r.nextDue
 	}
-	return f.leader.trueDue(t.slot, &t.record, g)
+	return f.leader.trueDue(t.slot, &t.record, h)
 }

@@ -180,7 +180,7 @@ func (d *snapshotLoader) record(m *logv1.Record) error {
 		return fmt.Errorf("records are not in order: %w", ErrCorrupt)
 	}
 	t := s.find(c.Namespace, c.Id)
-	if t.pending {
+	if t.found {
 		return fmt.Errorf("a timer is there twice: %w", ErrCorrupt)
 	}
 	s.insert(&t, &r, &b)
@@ -198,7 +198,7 @@ func (d *snapshotLoader) finish(m *logv1.Finished) error {
 		return fmt.Errorf("a finished timer's sequence is %d after %d: %w", m.Sequence, w.Last(), ErrCorrupt)
 	}
 	t := s.find(m.Namespace, m.Id)
-	if _, there := s.findFinished(&t); there || t.pending {
+	if _, there := s.findFinished(&t); there || t.found {
 		return fmt.Errorf("a timer is there twice: %w", ErrCorrupt)
 	}
 	w.Skip(m.Sequence)

@@ -125,13 +125,13 @@ func (v *view) prefetchAll(p place) uint64 {
 
 // prefetchSlots brings the timers of some slots into the caches, with prefetch or prefetchAll: many misses together
 // cost little more than one.
-func (v *view) prefetchSlots(slots []uint32, touch func(*view, place) uint64) (sum uint64) {
+func (v *view) prefetchSlots(slots []uint32, prefetch func(*view, place) uint64) (sum uint64) {
 	for _, slot := range slots {
 		sum += uint64(v.where(slot))
 	}
 	for _, slot := range slots {
 		if where := v.where(slot); where != 0 {
-			sum += touch(v, where)
+			sum += prefetch(v, where)
 		}
 	}
 	return sum

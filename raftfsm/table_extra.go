@@ -124,44 +124,44 @@ const (
 )
 
 // decodeHeader reads a few fields without making messages.
-func decodeHeader(b []byte) (g Header) {
+func decodeHeader(b []byte) (h Header) {
 	wire.EachField(b, func(field, value uint64, bytes []byte) {
 		switch field {
 		case extraRepeatField:
-			g.Recurs = true
+			h.Recurs = true
 			wire.EachField(bytes, func(field, value uint64, _ []byte) {
 				switch field {
 				case repeatOverlapField:
-					g.Spawns = value == overlapAllow
+					h.Spawns = value == overlapAllow
 				case repeatFiredField:
-					g.Fired = value > 0
+					h.Fired = value > 0
 				}
 			})
 		case extraExpiryField:
-			g.Expiry = int64(value)
+			h.Expiry = int64(value)
 		case extraAtMostOnceField:
-			g.AtMostOnce = value != 0
+			h.AtMostOnce = value != 0
 		case extraPriorityField:
-			g.Priority = uint8(value)
+			h.Priority = uint8(value)
 		case extraRetentionField:
-			g.Retained = true
+			h.Retained = true
 		case extraLocalField:
-			g.local = true
+			h.local = true
 		case extraTouchedField:
 			wire.EachField(bytes, func(field, value uint64, _ []byte) {
 				if field == touchedSlackField {
-					g.slack = int64(value)
+					h.slack = int64(value)
 				}
 			})
 		case extraTokenRevisionField:
-			g.tokenRevision = value
+			h.tokenRevision = value
 		case extraLateLimitField:
-			g.lateLimit = int64(value)
+			h.lateLimit = int64(value)
 		case extraFollowsField:
-			g.follows = true
+			h.follows = true
 		}
 	})
-	return g
+	return h
 }
 
 // header looks at the extra part of a record; most have none, and cost no look at the blob.
@@ -175,12 +175,12 @@ func (v *view) header(r *record) Header {
 
 // headerOf is header for a record whose body is at hand.
 func headerOf(r *record, c *body) Header {
-	g := decodeHeader(c.extra)
-	if g.lateLimit > 0 && r.attempt == 0 {
-		tooLate := r.nextDue + g.lateLimit + 1
-		g.Expiry = min(cmp.Or(g.Expiry, tooLate), tooLate)
+	h := decodeHeader(c.extra)
+	if h.lateLimit > 0 && r.attempt == 0 {
+		tooLate := r.nextDue + h.lateLimit + 1
+		h.Expiry = min(cmp.Or(h.Expiry, tooLate), tooLate)
 	}
-	return g
+	return h
 }
 
 // tokenRevision is the revision in the tokens of a record, and the one that the executor knows it by.

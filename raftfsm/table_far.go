@@ -53,8 +53,8 @@ type farTimers struct {
 	absent recentNames
 	// key is the buffer of mayHave.
 	key []byte
-	// held are the slots that wait for the loader.
-	held minheap.Heap[positioned[uint32]]
+	// waitingSlots are the slots that wait for the loader.
+	waitingSlots minheap.Heap[positioned[uint32]]
 
 	// spillableBytes estimates the memory of the timers that could be spilled; each spill corrects it.
 	spillableBytes int64

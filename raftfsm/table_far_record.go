@@ -67,9 +67,9 @@ func positionFrom(b []byte) position {
 
 // positionOf is the position of a record.
 func (v *view) positionOf(r *record) position {
-	g := v.header(r)
-	wake := r.nextDue - g.leeway()
-	return position{wake: min(wake, cmp.Or(g.Expiry, wake)), accepted: r.accepted}
+	h := v.header(r)
+	wake := r.nextDue - h.leeway()
+	return position{wake: min(wake, cmp.Or(h.Expiry, wake)), accepted: r.accepted}
 }
 
 func farName(namespace, id string) string { return namespace + "\x00" + id }

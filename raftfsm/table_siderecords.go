@@ -164,7 +164,7 @@ func (s *state) putSideRecord(a sideRecord) {
 }
 
 func (s *state) dropSideRecord(namespace, id string) {
-	if t := s.find(namespace, id); t.pending {
+	if t := s.find(namespace, id); t.found {
 		s.remove(&t)
 	}
 }
@@ -172,7 +172,7 @@ func (s *state) dropSideRecord(namespace, id string) {
 // receipt is how a timer ended, by its receipt; nil if there is none.
 func (s *state) receipt(namespace, id string) *finishedItem {
 	t := s.find(receiptNamespace(namespace), id)
-	if !t.pending || t.record.nextDue <= s.clock {
+	if !t.found || t.record.nextDue <= s.clock {
 		return nil
 	}
 	c := s.table.body(&t.record)

@@ -178,10 +178,10 @@ type target struct {
 	namespace, id string
 	hash          uint64
 	slot          uint32
-	// pending is true if the table has such a record, of whatever kind or state; record is a copy of its record, as it
+	// found is true if the table has such a record, of whatever kind or state; record is a copy of its record, as it
 	// was when it was looked for.
-	pending bool
-	record  record
+	found  bool
+	record record
 }
 
 func (t *target) key() timerKey { return timerKey{namespace: t.namespace, id: t.id} }
@@ -207,7 +207,7 @@ func (s *state) findInTable(namespace, id string) target {
 // lookUp completes a target that has only a key and its hash. A far timer comes into the table.
 func (s *state) lookUp(t *target) {
 	s.lookUpInTable(t)
-	if t.pending || s.far.store == nil {
+	if t.found || s.far.store == nil {
 		return
 	}
 	if s.lender.faultIn(t.namespace, t.id) { // passing t to an interface would move every target to the heap
@@ -221,7 +221,7 @@ func (s *state) lookUpInTable(t *target) {
 		where := s.table.where(slot)
 		in := s.table.inner(where)
 		if string(blobID(in)) == id && s.table.profiles[blobProfile(in)].namespace == namespace {
-			t.slot, t.pending = slot, true
+			t.slot, t.found = slot, true
 			t.record.read(in)
 			t.record.where = where
 			return
@@ -231,7 +231,7 @@ func (s *state) lookUpInTable(t *target) {
 
 // unchanged reports whether the target is pending as it was when it was looked for.
 func (s *state) unchanged(t *target) bool {
-	return t.pending && s.table.where(t.slot) == t.record.where
+	return t.found && s.table.where(t.slot) == t.record.where
 }
 
 // insert puts the target, which is not there, into a slot.

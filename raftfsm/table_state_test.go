@@ -6,7 +6,7 @@ import "testing"
 func TestLookingForATimerAllocatesNothing(t *testing.T) {
 	s := newState(stateConfig{})
 	allocations := testing.AllocsPerRun(100, func() {
-		if s.find(DefaultNamespace, "absent").pending {
+		if s.find(DefaultNamespace, "absent").found {
 			t.Error("an empty table has a timer")
 		}
 	})

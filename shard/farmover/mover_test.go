@@ -245,7 +245,7 @@ func TestWithoutMemoryFarTimersGoToDiskWithinTheBudget(t *testing.T) {
 		early := n.IsBehind()
 		r.schedule(5000, 48*time.Hour)
 		if late := n.IsBehind(); early || !late {
-			t.Errorf("the tier is behind: %v after the spill and %v with a full disk, want only the second", early, late)
+			t.Errorf("the mover is behind: %v after the spill and %v with a full disk, want only the second", early, late)
 		}
 	})
 }
