@@ -34,7 +34,7 @@
 // The code uses some words in a sense of its own:
 //
 //	an apply     a client's call that declares a recurring timer (cmd_declare.go); Apply is the call of the FSM
-//	target       a timer that a command has looked up; it is pending if the table has it, even as a dead letter
+//	target       a timer that a command has looked up; it is found if the table has it, even as a dead letter
 //	edit         a copy of a timer that a command changes and puts back (apply_edit.go)
 //	profile      what many timers share: namespace, queue, content type and retry policy (table_record.go)
 //	extra        what few timers have, a logv1.Extra; a timer without it is plain (table_extra.go)
