@@ -77,6 +77,9 @@ func (t *timer) locate(due millis, h holidays, at millis) bool {
 	if t.candidates.empty() && t.changed < t.run && t.run < run && !t.rule.skipHolidays && t.awaitsSince(t.run) {
 		t.await(t.due, true) // nothing but the misfire policy can have moved it
 	}
+	if t.run <= at && t.run < run {
+		t.movedOn = at
+	}
 	t.importedBackoff = false
 	t.adopt(run, due)
 	return true

@@ -225,8 +225,8 @@ func (r *run) cancelTimer(ctx context.Context, t *tenant, tm *timer) error {
 	}
 	// After a change of leader, a timer that has been due may have been delivered, as far as the cluster knows.
 	mayBeFiring := tm.state == paused || tm.lapsed || tm.nextDue().from <= at.to+failoverMargin || tm.atMostOnce && tm.rule.recurs()
-	// For a moment a deposed leader may still deliver the timer as it was before its last change.
-	mayBeFiring = mayBeFiring || min(tm.changed, r.cluster.lastElection.Load()) > at.from-failoverMargin
+	// For a moment a deposed leader may still deliver the timer as it was before its last change, also one by the misfire policy.
+	mayBeFiring = mayBeFiring || min(max(tm.changed, tm.movedOn), r.cluster.lastElection.Load()) > at.from-failoverMargin
 	fits := response.Outcome == saysFiring && mayBeFiring || response.Outcome == saysCancelled && tm.delivery == nil
 	if !fits {
 		return fmt.Errorf("the answer is %v, and the timer was %v", response.Outcome, tm)

@@ -55,6 +55,8 @@ type timer struct {
 	// changed is when a step last changed the timer, version how often one has.
 	changed millis
 	version int
+	// movedOn is when the timer was last seen to have dropped a run that was due, without a step.
+	movedOn millis
 	// pausedBy is the job that has paused the timer; nil if a client has.
 	pausedBy *job
 	// mayHaveChanged is true if an undo may take the timer for changed, although the list shows no difference.

@@ -86,7 +86,9 @@ func TestBoltWithAChangedBit(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = errors.Join(store.StoreLog(&raft.Log{Index: 1, Term: 3, Data: []byte("what is looked for")}),
-			store.SetUint64([]byte(raftlib.KeyCurrentTerm), 7), store.Set([]byte(raftlib.KeyVoteCandidate), []byte("candidate-2")), store.Close())
+			store.SetUint64([]byte(raftlib.KeyCurrentTerm), 7),
+			store.Set([]byte(raftlib.KeyVoteCandidate), []byte("candidate-2")),
+			store.Close())
 		if err != nil {
 			t.Fatal(err)
 		}
