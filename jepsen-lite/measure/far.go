@@ -33,6 +33,10 @@ type farOptions struct {
 	settle      time.Duration
 	chosen      []string // of farMeasurements
 	withEmpty   bool
+
+	backlog, backlogMemoryMiB int64
+	// results are saved as JSON.
+	results map[string]any
 }
 
 func (o *farOptions) measures(name string) bool { return slices.Contains(o.chosen, name) }
@@ -55,9 +59,11 @@ func Far(args []string) {
 }
 
 func parseFar(args []string) (*farOptions, error) {
-	o := &farOptions{Options: Options{began: time.Now()}}
+	o := &farOptions{Options: Options{began: time.Now()}, results: map[string]any{}}
 	f := flag.NewFlagSet("benchcluster far", flag.ExitOnError)
 	timers := f.String("timers", "1M,10M", "measure at these `counts` of far timers, such as 500k,1M,10M")
+	backlog := f.String("backlog", "5M", "the `count` of overdue timers in backlog; instant has a fifth of it")
+	f.Int64Var(&o.backlogMemoryMiB, "backlog-memory", 1024, "the `MiB` of each of the three nodes in backlog and instant")
 	f.StringVar(&o.binary, "binary", "bin/carillon", "the `carillon` to run")
 	f.StringVar(&o.setup.Shape, "shape", shapeSmall, "small: 100 B; realistic: 1 KiB of JSON, labels and headers")
 	f.StringVar(&o.setup.Due, "due", dueSpread, "spread: at random over 30 days; fixed: 30 days after each is scheduled")
@@ -70,7 +76,7 @@ func parseFar(args []string) (*farOptions, error) {
 	f.DurationVar(&o.readLimit, "read-limit", 20*time.Second, "give up a count, a list or a forecast after this long")
 	f.DurationVar(&o.settle, "settle", 20*time.Second, "the least time between a fill and the measurements")
 	f.DurationVar(&o.duration, "duration", 5*time.Second, "how long throughput is measured; lateness twice that")
-	only := f.String("only", strings.Join(farMeasurements, ","), "the `measurements` to make; a fill is always measured")
+	only := f.String("only", strings.Join(farMeasurements, ","), "the `measurements` to make; all but backlog and instant come with a fill")
 	f.BoolVar(&o.withEmpty, "empty", true, "measure an empty cluster first, for the ratios")
 	f.StringVar(&o.json, "json", "", "also write the results to this `file`, as JSON")
 	err := f.Parse(args)
@@ -80,9 +86,14 @@ func parseFar(args []string) (*farOptions, error) {
 	o.chosen = strings.Split(*only, ",")
 	isUnknown := func(name string) bool { return !slices.Contains(farMeasurements, name) }
 	o.checkpoints, err = parseCounts(*timers)
+	o.backlog, _ = parseCount(*backlog) // checked below
 	switch {
 	case err != nil:
 		return nil, err
+	case o.backlog < fillBatch:
+		return nil, fmt.Errorf("invalid -backlog %q: expected a count from %d, such as 5M", *backlog, fillBatch)
+	case o.backlogMemoryMiB < 1:
+		return nil, fmt.Errorf("invalid -backlog-memory %d: expected a number of MiB, such as 1024", o.backlogMemoryMiB)
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q: expected only flags", f.Arg(0))
 	case slices.ContainsFunc(o.chosen, isUnknown):
@@ -95,12 +106,15 @@ func parseFar(args []string) (*farOptions, error) {
 	return o, o.setup.check()
 }
 
+func parseCount(text string) (int64, error) {
+	return strconv.ParseInt(strings.NewReplacer("k", "000", "M", "000000").Replace(text), 10, 64)
+}
+
 // parseCounts reads a list such as 500k,1M,10M.
 func parseCounts(list string) (counts []int64, err error) {
 	least := int64(fillBatch)
 	for text := range strings.SplitSeq(list, ",") {
-		digits := strings.NewReplacer("k", "000", "M", "000000").Replace(text)
-		count, err := strconv.ParseInt(digits, 10, 64)
+		count, err := parseCount(text)
 		if err != nil || count < least {
 			return nil, fmt.Errorf("invalid -timers %q: expected rising counts from %d, such as 1M,10M", list, fillBatch)
 		}
@@ -126,6 +140,20 @@ func (o *farOptions) run(ctx context.Context) (err error) {
 			err = os.RemoveAll(o.dir)
 		}
 	}()
+	ofBacklog := func(name string) bool { return slices.Contains(backlogMeasurements, name) }
+	if slices.ContainsFunc(o.chosen, func(name string) bool { return !ofBacklog(name) }) {
+		err = o.measureFill(ctx)
+	}
+	if slices.ContainsFunc(o.chosen, ofBacklog) && ctx.Err() == nil {
+		results, failed := o.measureBacklog(ctx)
+		o.results["backlog"] = results
+		err = errors.Join(err, failed, o.save(o.results))
+	}
+	return err
+}
+
+// measureFill measures an empty cluster, and one that is filled with far timers.
+func (o *farOptions) measureFill(ctx context.Context) error {
 	full, err := o.openCluster(filepath.Join(o.dir, "full"))
 	if err != nil {
 		return err
@@ -202,7 +230,8 @@ func (o *farOptions) measureCheckpoints(ctx context.Context, c *farCluster, empt
 		columns = append(columns, c.column)
 		about := fmt.Sprintf("%s; server flags %q; %s", o.setup, o.serverFlags, machine())
 		fmt.Printf("\n%s\n", farTable(about, empty, columns))
-		failed = errors.Join(failed, o.save(map[string]any{"machine": about, "empty": empty, "checkpoints": columns}))
+		o.results["machine"], o.results["empty"], o.results["checkpoints"] = about, empty, columns
+		failed = errors.Join(failed, o.save(o.results))
 		if c.progress.Filled < count || ctx.Err() != nil {
 			break
 		}

@@ -44,7 +44,9 @@ func (c *farCluster) runSteps(ctx context.Context, steps ...farStep) (failed err
 
 // farMeasurements are the names that -only takes, in the order in which they run. Those that leave the nodes with much
 // to do come last.
-var farMeasurements = []string{"memory", "lateness", "churn", "reads", "start", "throughput", "peak", "disk"}
+var farMeasurements = []string{
+	"memory", "lateness", "churn", "reads", "start", "throughput", "peak", "disk", "backlog", "instant",
+}
 
 // nearSteps are the chosen steps that have the usual server flags.
 func (c *farCluster) nearSteps() (chosen []farStep) {

@@ -24,6 +24,7 @@ func TestParseFar(t *testing.T) {
 	for _, args := range []string{
 		"-timers 10M,1M", "-timers 1M,1M", "-timers 5", "-timers M", "-timers 1G",
 		"-shape big", "-due soon", "-nodes 2", "-port 0", "-duration 0s", "-fill-limit 0s", "-only churn,speed",
+		"-backlog 5", "-backlog 1M,2M", "-backlog-memory 0",
 	} {
 		fields := strings.Fields(args)
 		if _, err := parseFar(fields); err == nil || !strings.HasPrefix(err.Error(), "invalid "+fields[0]) {

@@ -61,6 +61,8 @@ type farTimers struct {
 	spread bool
 	began  time.Time      // the start of the range of due times
 	bodies []client.Timer // all but the ID and the due time
+	// due, if set, gives the due time of each timer. It makes a backlog of them.
+	due func() time.Time
 }
 
 func newFarTimers(s farSetup, began time.Time) *farTimers {
@@ -108,9 +110,12 @@ func (t *farTimers) timer(i int64) client.Timer {
 	low := scramble(high)
 	timer := t.bodies[low%bodyCount]
 	timer.ID = uuid(high, low)
-	if t.spread {
+	switch {
+	case t.due != nil:
+		timer.Due = t.due()
+	case t.spread:
 		timer.Due = t.earliestDue(i)
-	} else {
+	default:
 		timer.After = farRange
 	}
 	return timer
