@@ -21,7 +21,7 @@ SEQUENTIAL := ./raftfsm ./wheel ./shard/recur ./shard/ring ./proto/codec ./proto
 CONCURRENT  = $(filter-out $(shell go list $(SEQUENTIAL)),$(shell go list $(LONGEST) ./...))
 KILLS      ?= 20
 SCENARIO   ?= kills
-SCENARIOS  ?= kills freezes slow memory $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
+SCENARIOS  ?= kills freezes slow memory bad-days $(if $(filter 0,$(shell id -u)),full hangs ailing backlogs power power-bolt)
 DRILLS     ?= upgrade total-loss copies backup majority travel refound deleted pair domain autoreplace far-damage far-outage
 TRAPS      ?= log-gap old-disk old-acks old-binary
 LANES      ?= 2
@@ -157,7 +157,7 @@ bench: ## the benchmarks of the wheel, the queue, the executor and the state; th
 bench-cluster: build ## measure three real servers (7 min); BENCHFLAGS='-against path/to/carillon' compares with another build (15 min)
 	go run ./jepsen-lite/benchcluster -binary $(BIN) -json jepsen-lite/out/bench-cluster.json $(BENCHFLAGS)
 
-bench-far: build ## measure a node with 1 and 10 million far timers (10 min); BENCHFLAGS=-h lists the options
+bench-far: build ## measure a node with 1 and 10 million far timers (10 min), and three with a backlog of 5 million; BENCHFLAGS=-h lists the options
 	go run ./jepsen-lite/benchcluster far -binary $(BIN) -json jepsen-lite/out/bench-far.json $(BENCHFLAGS)
 
 bench-sdks: build ## measure a worker of the Python and JavaScript SDKs beside Celery (1 min); needs Debian's redis-server, python3-celery and python3-redis

@@ -103,15 +103,21 @@ func (r *run) fillMemory(ctx context.Context, f *flood) error {
 	return err
 }
 
-// checkMemory fails if a node has ended, or has had so much memory that a container would have killed it.
+// checkMemory is checkResident with the figures of a flood.
 func (r *run) checkMemory(f *flood) (figures string, err error) {
 	accepted, owed := f.counts()
-	figures = fmt.Sprintf("%d accepted, %d pending, %d MiB of payload; MiB now/peak", accepted, owed, owed*len(f.payload)>>20)
-	for _, node := range r.cluster.Nodes {
+	resident, err := checkResident(r.cluster.Nodes, func(*local.Node) int { return r.MemoryMiB })
+	return fmt.Sprintf("%d accepted, %d pending, %d MiB of payload; %s", accepted, owed, owed*len(f.payload)>>20, resident), err
+}
+
+// checkResident fails if a node has ended, or has had so much memory that a container would have killed it.
+func checkResident(nodes []*local.Node, limitMiB func(*local.Node) int) (figures string, err error) {
+	figures = "MiB now/peak"
+	for _, node := range nodes {
 		now, peak, failed := residentMiB(node)
 		figures += fmt.Sprintf(" %d/%d", now, peak)
-		if failed == nil && peak > r.MemoryMiB {
-			failed = fmt.Errorf("%s has had %d MiB, its limit is %d", node.Name, peak, r.MemoryMiB)
+		if failed == nil && peak > limitMiB(node) {
+			failed = fmt.Errorf("%s has had %d MiB, its limit is %d", node.Name, peak, limitMiB(node))
 		}
 		err = errors.Join(err, failed)
 	}

@@ -33,8 +33,14 @@ func (r *run) isFarDrill() bool { return strings.HasPrefix(r.Scenario, "far-") }
 
 // farTimers returns the settings of the nodes. They differ, so that the nodes' own comparison of their replicas shows a
 // state that depends on where a timer lies. The drills far-* and power* may hit any node, so there each moves all that it
-// can to its disk.
+// can to its disk. In bad-days the nodes have the defaults, but one moves even the healthy tenant's far timers to its disk.
 func (r *run) farTimers() []local.FarTimers {
+	if r.Scenario == "bad-days" {
+		usual := local.FarTimers{Memory: fmt.Sprint(min(128, r.MemoryMiB/8), "MiB"), Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
+		eager := usual
+		eager.Memory = "0"
+		return []local.FarTimers{usual, eager}
+	}
 	budgets := []string{"0", "16KiB", "off"}
 	if r.isFarDrill() || r.isPowerDrill() {
 		budgets = []string{"0"}

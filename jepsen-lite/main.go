@@ -3,13 +3,14 @@
 // docs/internals/fault-testing.md describes the scenarios and the checks.
 //
 // The faults are in nemesis.go, the drills in life.go, their steps in operator.go, and the traps in traps.go. The files
-// far*.go aim at timers on disk, and power.go cuts the power.
+// far*.go aim at timers on disk, power.go cuts the power, and baddays.go gives a tenant more timers than fit in memory.
 // Package workload has the load, package judge checks what the clients saw, and package local runs the servers.
 //
 // Each call of the load has a goroutine, at most 4,096 at once.
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -30,17 +31,23 @@ func main() {
 	flag.IntVar(&o.Rounds, "rounds", 3, "how often a drill is done")
 	flag.IntVar(&o.Kills, "kills", 20, "how often a leader is hit")
 	flag.IntVar(&o.Rate, "rate", 200, "timers a second")
-	flag.IntVar(&o.Shards, "shards", 16, "shards of the cluster")
-	flag.IntVar(&o.MemoryMiB, "memory", 512, "the `MiB` of each node in the scenario memory")
+	flag.IntVar(&o.Shards, "shards", 0, "shards of the cluster (default 16, and 4 in bad-days)")
+	flag.IntVar(&o.MemoryMiB, "memory", 0, "the `MiB` of each node in the scenarios memory (default 512) and bad-days (192)")
+	flag.StringVar(&o.Days, "days", "", "the `names` of the days of bad-days, separated by commas (default all)")
+	flag.IntVar(&o.Times, "times", 3, "how many times a node's memory the payloads of a bad day take")
+	flag.IntVar(&o.Payload, "payload", 48<<10, "the `bytes` of each payload of a bad day")
+	flag.StringVar(&o.ServerFlags, "server-flags", "", "further `flags` of carillon server, separated by spaces")
 	flag.StringVar(&o.Out, "out", "", "where the logs and the history go (a temporary directory if empty, removed when green)")
 	flag.StringVar(&o.Pages, "pages", "jepsen-lite/out", "the `directory` for the run's page, SCENARIO.html")
 	flag.Uint64Var(&o.Seed, "seed", uint64(time.Now().UnixNano()), "seed of the run")
-	flag.DurationVar(&o.Timeout, "timeout", 10*time.Minute, "gives up after this")
+	flag.DurationVar(&o.Timeout, "timeout", 10*time.Minute, "gives up a run, or a day of bad-days, after this")
 	flag.Parse()
+	if o.Scenario == "bad-days" {
+		o.Shards, o.MemoryMiB = cmp.Or(o.Shards, dayShards), cmp.Or(o.MemoryMiB, dayMemoryMiB)
+	}
+	o.Shards, o.MemoryMiB = cmp.Or(o.Shards, 16), cmp.Or(o.MemoryMiB, 512)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
-	defer cancel()
 	o.Random = rand.New(rand.NewPCG(o.Seed, 1))
 	green, err := Run(ctx, o)
 	if err != nil {

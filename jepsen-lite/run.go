@@ -24,6 +24,8 @@ type Options struct {
 	Scenario, Out, Pages        string
 	Kills, Rounds, Rate, Shards int
 	MemoryMiB                   int
+	Days, ServerFlags           string
+	Times, Payload              int
 	Seed                        uint64
 	Timeout                     time.Duration
 	Mix                         bool
@@ -75,6 +77,11 @@ func Run(ctx context.Context, o Options) (green bool, err error) {
 		return false, err
 	}
 	r.log("scenario %s, seed %d, logs and history in %s", o.Scenario, o.Seed, r.Out)
+	if r.Scenario == "bad-days" {
+		return r.liveBadDays(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
 	defer r.unmountDisks()
 	if err := r.mountDisks(); err != nil {
 		return false, err
@@ -119,6 +126,8 @@ func (r *run) servers() (binary string, flags []string) {
 		flags = append(flags, "--replace-dead-after", deadAfter.String())
 	case "memory":
 		flags = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB")}
+	case "bad-days":
+		flags = []string{"--memory-limit", fmt.Sprint(r.MemoryMiB, "MiB"), "--webhook-allow", "127.0.0.1/32", "--pprof"}
 	case "total-loss":
 		flags = append(flags, r.backupFlags()...)
 	case "upgrade":
@@ -128,7 +137,7 @@ func (r *run) servers() (binary string, flags []string) {
 	case "old-binary":
 		binary = r.Older
 	}
-	return binary, flags
+	return binary, append(flags, strings.Fields(r.ServerFlags)...)
 }
 
 // setUp starts the cluster and connects two clients: one that knows all nodes, and one that has to find them.
@@ -248,6 +257,7 @@ func scenarios() string {
 	names := slices.Concat(
 		slices.Sorted(maps.Keys(leaderFaults)),
 		slices.Sorted(maps.Keys(exhaustions)),
+		[]string{"bad-days"},
 		slices.Sorted(maps.Keys(drills)),
 		slices.Sorted(maps.Keys(traps)),
 	)
