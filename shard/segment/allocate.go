@@ -8,22 +8,45 @@ import (
 
 // spare is a file of the right size, filled and flushed, or why there is none.
 type spare struct {
-	made chan struct{} // closed when the others are set
-	file file
-	err  error
+	// fresh is true if it was ordered for an erasure, and so is no recycled segment. Set before sharing.
+	fresh bool
+	made  chan struct{} // closed when the others are set
+	file  file
+	err   error
+}
+
+func (s *spare) isMade() bool {
+	select {
+	case <-s.made:
+		return true
+	default:
+		return false
+	}
 }
 
 // order has the next segment made, beside the commits, if it is not yet. Called by the committer.
 func (l *Log) order(ctx context.Context) *spare {
 	if l.spare == nil {
-		s := &spare{made: make(chan struct{})}
-		l.spare = s
-		l.helpers.Go(func() {
-			defer close(s.made)
-			s.file, s.err = l.makeSpare(ctx)
-		})
+		return l.orderInPlaceOf(ctx, nil)
 	}
 	return l.spare
+}
+
+// orderInPlaceOf orders a spare, and discards one that has been made, unless that is nil.
+func (l *Log) orderInPlaceOf(ctx context.Context, old *spare) *spare {
+	s := &spare{fresh: l.erasing.Load(), made: make(chan struct{})}
+	l.spare = s
+	l.helpers.Go(func() {
+		defer close(s.made)
+		if old != nil && old.file != nil {
+			if err := errors.Join(old.file.Close(), l.fs.Remove(spareFile)); err != nil {
+				s.err = &DiskSpaceError{err}
+				return
+			}
+		}
+		s.file, s.err = l.makeSpare(ctx, s)
+	})
+	return s
 }
 
 // takeSpare waits for it.
@@ -38,10 +61,11 @@ func (l *Log) takeSpare(ctx context.Context) (file, error) {
 }
 
 // makeSpare recycles a dead segment, or fills a new file. What else is dead is removed.
-func (l *Log) makeSpare(ctx context.Context) (recycled file, err error) {
+func (l *Log) makeSpare(ctx context.Context, ordered *spare) (recycled file, err error) {
 	for _, s := range l.takeDead() {
 		name := segmentName(s.number)
-		if recycled == nil && s.size == int64(l.o.SegmentBytes) && l.fs.Rename(name, spareFile) == nil {
+		mayRecycle := !ordered.fresh && recycled == nil && s.size == int64(l.o.SegmentBytes)
+		if mayRecycle && l.fs.Rename(name, spareFile) == nil {
 			recycled = s.file
 		} else {
 			l.remove(s)
@@ -100,8 +124,10 @@ func adopt(fs fileSystem, f file, number uint32, first uint64, size int64) (*seg
 // rotate goes on in a new segment. With a *DiskSpaceError or ErrClosed nothing has changed.
 func (l *Log) rotate(ctx context.Context) error {
 	early := l.spare != nil
+	fresh := l.order(ctx).fresh
 	f, err := l.takeSpare(ctx)
 	if early && errors.As(err, new(*DiskSpaceError)) {
+		fresh = l.order(ctx).fresh
 		f, err = l.takeSpare(ctx) // what failed a while ago may do now
 	}
 	if err != nil {
@@ -114,7 +140,7 @@ func (l *Log) rotate(ctx context.Context) error {
 	l.mu.Lock()
 	l.segments = append(l.segments, s)
 	l.mu.Unlock()
-	l.newest, l.at = s, sector
+	l.newest, l.newestIsFresh, l.at = s, fresh, sector
 	return l.advance()
 }
 

@@ -16,6 +16,8 @@ func (l *Log) clean(ctx context.Context) {
 			if err := l.reclaim(ctx); err != nil && !errors.Is(err, ErrClosed) {
 				l.o.Logger.Warn("failed to reclaim segment log space", "error", err)
 			}
+		case answer := <-l.erasures:
+			answer <- l.erase(ctx)
 		case <-ctx.Done():
 			return
 		}

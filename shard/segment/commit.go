@@ -89,6 +89,11 @@ func (l *Log) commitAll(ctx context.Context) error {
 			<-l.release
 			l.releaseUnneeded()
 		}
+		if len(l.renewals) > 0 {
+			if err := l.renew(ctx, <-l.renewals); err != nil {
+				return err
+			}
+		}
 		runtime.Gosched() // others are about to write, too: one flush for all
 		batch := l.take()
 		if len(batch) == 0 {

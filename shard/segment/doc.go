@@ -24,6 +24,6 @@
 //     points at all of them. So they never undo a call.
 //
 // Goroutines: Open and Close start none. Run is the committer, which alone writes records. It starts the cleaner, which
-// moves old records, and a goroutine to make each next segment, and returns when they have ended. Any goroutine may use
-// a Group. No lock is held over a read, write or flush.
+// moves old records and serves Erase, and a goroutine to make each next segment, and returns when they have ended. Any
+// goroutine may use a Group. No lock is held over a read, write or flush.
 package segment

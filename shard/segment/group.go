@@ -297,6 +297,7 @@ func (g *Group) apply(r *record, body []byte, at ref) {
 		count(at, 1)
 	case kindDelete:
 		g.index.remove(r.index, r.term, remove)
+		g.l.erased.Store(false)
 	case kindSet:
 		key := string(body[:r.split])
 		if old, replaced := g.keys[key]; replaced {
@@ -310,5 +311,6 @@ func (g *Group) apply(r *record, body []byte, at ref) {
 			remove(v.at)
 		}
 		g.keys, g.lost = map[string]value{}, nil
+		g.l.erased.Store(false)
 	}
 }

@@ -73,13 +73,21 @@ type Log struct {
 	// short asks the cleaner to reclaim space, release asks the committer to take unneeded segments out of the log, and
 	// released says that it has. Each holds one signal.
 	short, release, released chan struct{}
-	helpers                  sync.WaitGroup
+	// erasures has the calls of Erase for the cleaner, and renewals the cleaner's request to the committer.
+	erasures chan chan error
+	renewals chan renewal
+	// erasing is true while no segment may be recycled, erased if no entry was deleted since an erasure began. A log
+	// that is opened does not know what its files hold beside its records.
+	erasing, erased atomic.Bool
+	helpers         sync.WaitGroup
 	// These are touched by Open, then by Run's committer, then by Close.
 	next   uint64 // sequence of the next batch
 	at     int64  // where it is written
 	newest *segmentFile
 	spare  *spare // the next segment, if it was ordered
 	buffer []byte
+	// newestIsFresh is true if newest was made from a fresh spare.
+	newestIsFresh bool
 
 	batches, records, moved, written atomic.Uint64
 

@@ -32,6 +32,8 @@ func Open(dir string, o Options) (*Log, error) {
 		short:    make(chan struct{}, 1),
 		release:  make(chan struct{}, 1),
 		released: make(chan struct{}, 1),
+		erasures: make(chan chan error),
+		renewals: make(chan renewal, 1),
 	}
 	if err := l.open(); err != nil {
 		for _, s := range l.segments {
