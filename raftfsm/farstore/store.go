@@ -5,7 +5,10 @@
 // snapshot. A replica that starts makes a new store from the checkpoint of the snapshot that it restores.
 package farstore
 
-import "errors"
+import (
+	"context"
+	"errors"
+)
 
 // ErrDamaged is wrapped by an error that says that a store or a checkpoint does not hold what was written. Other
 // errors, such as a full disk, may pass.
@@ -32,6 +35,9 @@ type Store interface {
 	// those of the run before. A run may be empty. rest is called after each fraction of a millisecond of work, and may
 	// sleep.
 	Write(rest func(), runs ...[]Change) error
+	// Compact removes from the store's files the values that earlier writes have deleted or replaced. Open views and
+	// checkpoints keep theirs. It may be called after Close, and then has nothing to do.
+	Compact(ctx context.Context) error
 	// Checkpoint makes the content durable in a directory that does not exist yet. The directory gets plain files only.
 	Checkpoint(dir string) error
 	// DiskBytes is the size of the store's files. It reads no disk and does not wait for one.

@@ -26,13 +26,16 @@ const (
 type reclaimer struct {
 	db      *pebble.DB
 	written chan struct{}
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	// requests has the calls of Compact. They cannot compact by themselves, since a compaction must not be withdrawn
+	// while the compactor runs (store.destroy).
+	requests chan chan error
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
 }
 
 func startReclaimer(db *pebble.DB) *reclaimer {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &reclaimer{db: db, written: make(chan struct{}, 1), cancel: cancel}
+	r := &reclaimer{db: db, written: make(chan struct{}, 1), requests: make(chan chan error), cancel: cancel}
 	r.notify() // a checkpoint may have garbage
 	r.running.Go(func() { r.run(ctx) })
 	return r
@@ -51,26 +54,30 @@ func (r *reclaimer) stop() {
 }
 
 func (r *reclaimer) run(ctx context.Context) {
+	// One of the two is nil: the reclaimer waits for a write, and then for the delay.
+	written, delayed := r.written, (<-chan time.Time)(nil)
 	for {
 		select {
-		case <-r.written:
+		case <-written:
+			written, delayed = nil, time.After(reclaimDelay)
+		case <-delayed:
+			written, delayed = r.written, nil
+			if worthCompacting(r.db.Metrics()) && r.compact(ctx) != nil {
+				r.notify() // the compactor has logged it
+			}
+		case answer := <-r.requests:
+			answer <- r.compact(ctx)
 		case <-ctx.Done():
 			return
-		}
-		select {
-		case <-time.After(reclaimDelay):
-		case <-ctx.Done():
-			return
-		}
-		if !worthCompacting(r.db.Metrics()) {
-			continue
-		}
-		// In pieces, so that other stores get their turn, and tables with nothing above them are left alone.
-		const inPieces = true
-		if err := r.db.Compact(ctx, []byte{0}, []byte{0xff}, inPieces); err != nil {
-			r.notify() // the compactor has logged it
 		}
 	}
+}
+
+// compact pushes all tables down to the last level.
+func (r *reclaimer) compact(ctx context.Context) error {
+	// In pieces, so that other stores get their turn, and tables with nothing above them are left alone.
+	const inPieces = true
+	return r.db.Compact(ctx, []byte{0}, []byte{0xff}, inPieces)
 }
 
 func worthCompacting(metrics *pebble.Metrics) bool {

@@ -3,6 +3,7 @@ package farstoretest
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -141,6 +142,8 @@ func (s *store) Checkpoint(dir string) error {
 	s.owner.checkpoints[dir] = s.items
 	return nil
 }
+
+func (*store) Compact(context.Context) error { return nil }
 
 func (s *store) DiskBytes() (size int64) {
 	s.owner.mu.Lock()
