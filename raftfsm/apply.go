@@ -88,7 +88,9 @@ func (sm *machine) applyEntry(index uint64, e *entry) Applied {
 	}
 	a.Clock = s.clock
 	sm.lettersAdded, sm.lettersScanned = 0, 0
+	sideRecords := s.sideRecords.count
 	s.dropExpired(e.commandsIn())
+	a.Expired = s.sideRecords.count < sideRecords
 	for i := range e.commands {
 		sm.applyCommand(e.Epoch, &e.commands[i], &a.Results[i])
 		switch e.commands[i].message.(type) {

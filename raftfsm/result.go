@@ -126,8 +126,10 @@ type Applied struct {
 	Stale bool
 	// Delivered is true if the entry tells how a delivery has ended.
 	Delivered bool
-	Results   []Result
-	pooled    *[]Result
+	// Expired is true if the entry has dropped side records whose time was over. An undo copy has a payload.
+	Expired bool
+	Results []Result
+	pooled  *[]Result
 }
 
 // resultPool has the result slices that were released. All shards share it, like bufferPool.

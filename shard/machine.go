@@ -157,8 +157,10 @@ func (s *Shard) reportAnswers(cmds []*raftfsm.Command) {
 }
 
 // Behind implements group.State: the leader raises the table to the feature level of the cluster, and has it drop what
-// has expired while memory is short.
-func (m machine) Behind() bool { return m.s.d.Level() > m.s.fsm.Level() || m.s.wantsEmptyEntry() }
+// has expired, at once while memory is short.
+func (m machine) Behind() bool {
+	return m.s.d.Level() > m.s.fsm.Level() || m.s.wantsEmptyEntry() || m.s.keepsExpired()
+}
 
 // Lost implements group.Machine: what the commands would have settled is not settled.
 func (m machine) Lost(cmds []*raftfsm.Command) { m.s.fsm.ReleaseLocks(cmds) }
@@ -172,6 +174,9 @@ func (m machine) Apply(entry *raft.Log) error {
 	s.applying.Unlock()
 	if err != nil {
 		return err
+	}
+	if len(a.Results) > 0 || a.Expired {
+		s.NoteChange()
 	}
 	s.Applied(entry, group.Outcome[raftfsm.Result]{
 		Proposer: a.Proposer, Sequence: a.Sequence, Epoch: a.Epoch, First: a.Begin, Stale: a.Stale, Results: a.Results,

@@ -180,7 +180,8 @@ type Member struct {
 
 // Add has the timers of a replica moved until Leave. requestSnapshot must not wait.
 func (mv *Mover) Add(shard uint32, table Table, requestSnapshot func()) *Member {
-	m := &Member{mover: mv, table: table, requestSnapshot: requestSnapshot, log: mv.d.Logger.With("shard", shard)}
+	m := &Member{mover: mv, requestSnapshot: requestSnapshot, log: mv.d.Logger.With("shard", shard)}
+	m.table = newSerialTable(table)
 	m.tableLimit = noLimit
 	m.present, m.leave = context.WithCancel(context.Background())
 	mv.mu.Lock()

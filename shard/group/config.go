@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -78,6 +79,9 @@ type Config struct {
 	SnapshotRate int64
 	// SnapshotRetain is how many snapshots are kept. Default 2.
 	SnapshotRetain int
+	// EraseWithin is the time within which the caller of Erase wants deleted data gone. Default 0: the leader does not
+	// prepare its log for Erase.
+	EraseWithin time.Duration
 }
 
 // DefaultConfig returns the defaults; ID, Node and Dir are the caller's.
@@ -131,6 +135,7 @@ func (c Config) Validate() error {
 		{"snapshot_entries", int64(c.SnapshotEntries), 1, 1 << 32},
 		{"snapshot_rate", c.SnapshotRate, 64 << 10, 1 << 40},
 		{"snapshot_retain", int64(c.SnapshotRetain), 1, 100},
+		{"erase_within", int64(c.EraseWithin), 0, math.MaxInt64},
 	})
 }
 

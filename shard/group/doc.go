@@ -32,6 +32,7 @@
 //	reader          has Raft send heartbeats for linearizable reads
 //	verifications   waits for the futures of VerifyLeader
 //	compaction      frees disk space when the node asks
+//	padding         has a leader write empty entries behind old commands, so that Erase can cut these
 //	liveness        starts an election in place of a leader that a majority misses
 //	snapshots       takes snapshots, in turn with the node's other groups, and drops what is not needed any more
 //
@@ -40,5 +41,5 @@
 //
 // A call's done function runs on the goroutine that ends the call, mostly the one that applies, so it must not wait.
 // Each mutex guards its own type. liveness.mu is taken before the others, and the Machine's lock and Raft's after them.
-// Nothing is sent, written or waited for under a mutex.
+// Nothing is sent, written or waited for under a mutex, except under the one that lets boltLog replace its file.
 package group

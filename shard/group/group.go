@@ -157,6 +157,11 @@ type replica struct {
 	applied        atomic.Uint64
 	appliedServers atomic.Pointer[Servers]
 	poisoned       atomic.Pointer[ApplyError]
+	// untouched is the snapshot that was restored at the start, until the state begins to change. changed is true if the
+	// newest snapshot may have something to erase. erasures counts a running Erase, and is added to under mu.
+	untouched atomic.Pointer[raft.SnapshotMeta]
+	changed   atomic.Bool
+	erasures  sync.WaitGroup
 
 	// started is closed when raft is set.
 	started chan struct{}

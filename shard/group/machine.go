@@ -30,6 +30,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	if r.poisoned.Load() != nil {
 		return make([]any, len(entries))
 	}
+	r.untouched.Store(nil)
 	last := entries[len(entries)-1].Index
 	err := r.disk.awaitFlushed(last, r.disk.quit)
 	if err == nil && last <= r.lastIndexAtStart {
@@ -78,6 +79,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM: the state is replaced.
 func (f *fsm) Restore(from io.ReadCloser) error {
 	defer from.Close()
+	f.r.untouched.Store(nil)
 	opened, _ := raftlib.StoreReader(from).(*snapstore.Reader) // nil if the store is not one of files
 	err := f.restore(from, opened)
 	if err == nil {
@@ -114,6 +116,12 @@ func (f *fsm) restore(state io.Reader, opened *snapstore.Reader) error {
 		index, size = meta.Index, meta.Size
 		attached.bytes, attached.copied = opened.AttachedBytes()
 		f.r.applyConfiguration(meta.ConfigurationIndex, meta.Configuration)
+		if f.r.raft.Load() == nil {
+			f.r.untouched.Store(&meta)
+		}
+	}
+	if attached.bytes > 0 {
+		f.r.NoteChange() // nobody knows what these files hold beside the state
 	}
 	f.r.applied.Store(index)
 	f.r.snapshots.reset(size, attached)

@@ -39,6 +39,9 @@ func (r *replica) Run(parent context.Context) error {
 		helpers.Go(func() { r.verifying.await(quit) })
 		helpers.Go(func() { r.snapshots.run(ctx) })
 		helpers.Go(func() { r.compactOnDemand(ctx) })
+		if state, ok := r.state.(Erasable); ok && r.c.EraseWithin > 0 {
+			helpers.Go(func() { r.padOldEntries(ctx, state) })
+		}
 		if r.d.Heartbeats != nil {
 			helpers.Go(func() { r.liveness.run(ctx, r.d.Heartbeats) })
 		}
@@ -111,6 +114,7 @@ func (r *replica) stop(helpers *sync.WaitGroup, quit chan struct{}) error {
 		}
 		close(quit)
 		helpers.Wait()
+		r.awaitErasure()
 		r.disk.wait()
 		if err := r.stores.close(); err != nil {
 			r.log.Error("failed to close raft log", "error", err)

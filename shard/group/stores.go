@@ -84,14 +84,14 @@ func boltStores(c Config) (*Stores, error) {
 	if err := disk.MkdirAll(disk.OS, c.Dir, 0o750); err != nil {
 		return nil, err
 	}
-	bolt, err := OpenBolt(filepath.Join(c.Dir, boltFile))
+	bolt, err := openBoltLog(filepath.Join(c.Dir, boltFile))
 	if err != nil {
 		return nil, err
 	}
 	if err := disk.OS.SyncDir(c.Dir); err != nil { // bbolt flushes a new file, but not its name
-		return nil, errors.Join(err, bolt.Close())
+		return nil, errors.Join(err, bolt.close())
 	}
-	return &Stores{Log: bolt, Stable: bolt, Close: bolt.Close}, nil
+	return &Stores{Log: bolt, Stable: bolt, Close: bolt.close}, nil
 }
 
 // OpenBolt opens a Raft group's log and reads it. bbolt panics on some damage and faults where the file or the disk
