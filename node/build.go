@@ -12,6 +12,7 @@ import (
 	"github.com/carillon-timers/carillon/node/internal/deadlines"
 	"github.com/carillon-timers/carillon/node/internal/delivery"
 	"github.com/carillon-timers/carillon/node/internal/diagnostics"
+	"github.com/carillon-timers/carillon/node/internal/erasure"
 	"github.com/carillon-timers/carillon/node/internal/fartimers"
 	"github.com/carillon-timers/carillon/node/internal/fence"
 	"github.com/carillon-timers/carillon/node/internal/gossip"
@@ -65,6 +66,7 @@ type components struct {
 	metadata   *metadata.Store
 	replicas   *replica.Manager
 	membership *membership.Manager
+	eraser     *erasure.Eraser
 
 	// The path of a timer.
 	loops          []*executor.Loop
@@ -120,6 +122,7 @@ func (n *Node) open() error {
 	n.buildMetadata()
 	n.buildReplicas()
 	n.buildMembership()
+	n.buildEraser()
 
 	n.buildTimerLoops()
 	n.buildRouter()

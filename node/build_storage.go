@@ -118,6 +118,7 @@ func (n *Node) setUpShard(common group.Config) (replica.ShardSetup, error) {
 	config := shard.DefaultConfig()
 	config.Config = common
 	config.Boot = n.boot
+	config.EraseWithin = n.config.eraseWithin()
 	config.ClocksApart = 2 * n.config.ClockGuard // one clock may be ahead of the median, and another behind it
 	config.SnapshotEntries = uint64(n.config.SnapshotEntries)
 	config.ReadAheadBytes = n.resources.ReadAheadBytes(cmp.Or(n.clusterView().Layout().Count, DefaultShards))

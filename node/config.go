@@ -154,6 +154,9 @@ type Config struct {
 	// ScrubEvery is how often a replica reads all its timers on disk, to find damage before they are due. 1 s to 365 days;
 	// 0, the default, means 24 h.
 	ScrubEvery time.Duration
+	// EraseWithin is how long the payload of a timer that has ended may stay in the node's files, from feature level 5. It
+	// should be equal on all nodes. 30 s to 365 days; 0, the default, means 24 h.
+	EraseWithin time.Duration
 
 	Webhooks WebhookConfig
 	Backups  BackupConfig

@@ -62,6 +62,7 @@ func (c Config) Validate() error {
 		c.Auth.validate(),
 		c.validateTraces(),
 		c.validateFarTimers(),
+		c.validateErasure(),
 		validClusterID(c.ClusterID),
 		validHeldLevel(c.HoldFeatureLevel),
 		within("BootstrapWait", c.BootstrapWait, 0, time.Minute, "0 to 1m"),

@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"metadata"},
 	{"datadir", "gossip", "router", "nodereport"},
 	{"liveness", "clocksync", "listen", "inspect", "scan"},
-	{"replica", "resources", "fartimers", "limits"},
+	{"replica", "resources", "fartimers", "erasure", "limits"},
 	{"membership", "backup", "testclock", "recurring", "deadlines", "tenant", "delivery", "fence"},
 	{"rebalance", "jobs", "health", "diagnostics"},
 	{"metrics", "httpserver", "clusterapi"},

@@ -44,6 +44,7 @@ func (n *Node) readMetrics() *metrics.Snapshot {
 		Memory:             n.resources.Memory(),
 		ShortageRefused:    n.resources.Refused(),
 		FarTimers:          n.farTimers.Status(),
+		ErasureOverdue:     n.eraser.Overdue(),
 		Forwarded:          n.router.Forwarded(),
 		Retried:            n.router.Retried(),
 		ProposalLatency:    n.router.ProposalLatency(),

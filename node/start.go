@@ -53,6 +53,7 @@ func (n *Node) startTasks() tasks {
 			n.start("memory and disk guard", n.resources.Run),
 			n.start("liveness", n.liveness.Run),
 			n.start("write fence", n.fence.Run),
+			n.start("erasure", n.eraser.Run),
 		},
 	}
 	if log := n.dataDir.Segments(); log != nil {

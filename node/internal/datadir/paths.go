@@ -18,7 +18,9 @@ const (
 	SegmentsDir = "log"
 	// BoltFile holds the log and the votes of one group, in that group's directory. Package group chooses the name.
 	BoltFile = "raft.db"
-	lockFile = "lock"
+	// ErasedFile says when the last complete erasure of deleted payloads began.
+	ErasedFile = "erased"
+	lockFile   = "lock"
 )
 
 // GroupName is a Raft group's name in the output of inspect and recover.

@@ -54,6 +54,8 @@ func processTable(s *Snapshot) table {
 	t.add("loop_turns_total", loops.Turns, "Iterations of the timer loops.")
 	t.add("loop_sleeps_total", loops.Sleeps, "Times that a timer loop went to sleep.")
 	t.add("loop_panics_total", loops.Panics, "Panics in callbacks of the timer loops. Each one is a bug.")
+	t.add("erasure_overdue_seconds", s.ErasureOverdue,
+		"How much longer than --erase-within a deleted payload may have been in this node's files. 0 while the bound holds.")
 	t.add("clock_offset_seconds", s.ClockOffset, "How far this node's wall clock is ahead of the median of all nodes.")
 	t.add("clock_steps_back_total", stepsBack, "Times that the wall clock was seen to jump backwards.")
 	t.add("panics_total", panics, "Panics in request handlers. Each one is a bug.", "port")

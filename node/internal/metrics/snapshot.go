@@ -47,6 +47,7 @@ type Snapshot struct {
 	OpenFilesLow      bool
 	MaxPendingReached bool
 	FarTimers         fartimers.Status
+	ErasureOverdue    time.Duration
 
 	Forwarded       int64
 	Retried         int64

@@ -167,6 +167,9 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 			"it comes back from disk when half of that is left (default 1h)")
 	cliflag.LimitedDurationVar(f, &c.ScrubEvery, "scrub-every", "1s to 365d",
 		"the `duration` between two checks of all timers on disk for damage (default 1d)")
+	cliflag.LimitedDurationVar(f, &c.EraseWithin, "erase-within", "30s to 365d",
+		"remove the payload of a timer that has ended from all files of the node within this `duration`; "+
+			"give all nodes the same (default 1d)")
 }
 
 func backupFlags(f *pflag.FlagSet, c *node.BackupConfig) {
@@ -310,6 +313,7 @@ var flagOfField = map[string]string{
 	"Backups.EncryptTo":    "backup-encrypt-to",
 	"FarHorizon":           "far-horizon",
 	"ScrubEvery":           "scrub-every",
+	"EraseWithin":          "erase-within",
 	"StopTimeout":          "stop-timeout",
 	"ClockGuard":           "clock-guard",
 	"Timeouts":             "timeouts",
