@@ -56,9 +56,8 @@ func (n *Node) buildFarTimers() {
 		MemoryLimit: n.resources.Memory().Limit.Bytes,
 		OpenFiles:   fdlimit.ForFarStores(fdlimit.Limit()),
 	}, fartimers.Deps{
-		Shards: n.shardStatuses,
-		// Timers that stay on disk are late, so only the last stage before the kernel kills the process slows the loader.
-		MayLoad:   func() bool { return n.resources.Memory().Level < memory.Critical },
+		Shards:    n.shardStatuses,
+		Memory:    func() memory.Level { return n.resources.Memory().Level },
 		Disk:      n.dataDir.FS(),
 		Now:       n.now,
 		Monotonic: n.mono,

@@ -148,6 +148,10 @@ type Config struct {
 	// FarTimerMemory is how many bytes of far timers the node keeps in memory. Beyond it they move to disk, from feature
 	// level 4. It may also be FarTimerMemoryAuto, which is 0 and the default, FarTimerMemoryOff or FarTimerMemoryNone.
 	FarTimerMemory int64
+	// TimerMemory is how many bytes of all timers the node keeps in memory. Beyond it the tails of the longest queues move to
+	// disk, overdue or not, from feature level 5 and unless FarTimerMemory is FarTimerMemoryOff. 0, the default, means half of
+	// the memory limit less 256 MiB, but at least a quarter of the limit.
+	TimerMemory int64
 	// FarHorizon is how far ahead a timer must be due to count as far. It comes back from disk when half of that is left.
 	// 2 s to 365 days; 0, the default, means 1 h.
 	FarHorizon time.Duration

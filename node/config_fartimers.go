@@ -25,9 +25,10 @@ const maxFarDuration = 365 * 24 * time.Hour
 func (c Config) moverConfig() farmover.Config {
 	defaults := farmover.DefaultConfig()
 	config := farmover.Config{
-		Budget:     c.FarTimerMemory,
-		Horizon:    cmp.Or(c.FarHorizon, defaults.Horizon),
-		ScrubEvery: cmp.Or(c.ScrubEvery, defaults.ScrubEvery),
+		Budget:      c.FarTimerMemory,
+		TimerBudget: c.TimerMemory,
+		Horizon:     cmp.Or(c.FarHorizon, defaults.Horizon),
+		ScrubEvery:  cmp.Or(c.ScrubEvery, defaults.ScrubEvery),
 	}
 	switch c.FarTimerMemory {
 	case FarTimerMemoryAuto:
@@ -41,6 +42,9 @@ func (c Config) moverConfig() farmover.Config {
 func (c Config) validateFarTimers() error {
 	if c.FarTimerMemory < FarTimerMemoryNone {
 		return invalid("FarTimerMemory", c.FarTimerMemory, "a number of bytes, FarTimerMemoryOff or FarTimerMemoryNone")
+	}
+	if c.TimerMemory < 0 {
+		return invalid("TimerMemory", c.TimerMemory, "a number of bytes, or 0 for the default")
 	}
 	config := c.moverConfig()
 	return cmp.Or(

@@ -241,10 +241,8 @@ func TestFarTimersComeBackToFire(t *testing.T) {
 		used.Store(limit / 100 * 80)
 		saysEventually(t, c.nodes["n1"].status, "memory is nearly full")
 		ahead.Add(int64(25 * time.Hour))
-		saysEventually(t, c.nodes["n1"].status, "has no memory to load far timers", "has timers on disk that were due")
-		saysEventually(t, func() any { return must(cl.Checkup(ctx)) }, "LoadLag:1h", "LoadStalled:true")
-		used.Store(0)
-		c.awaitStorage(cl, backlog, 0)
+		c.awaitStorage(cl, backlog, 0) // they are within the credit of their queue
+		saysEventually(t, func() any { return must(cl.Checkup(ctx)) }, "LoadLag:0s", "LoadStalled:false")
 	})
 }
 

@@ -86,7 +86,7 @@ func TestTimersOnDiskStayThereWhileMemoryIsFull(t *testing.T) {
 		const limit, timers = 1 << 40, 4
 		c := newTestCluster(t, 1)
 		config := c.farConfig()
-		config.MemoryLimit = limit
+		config.MemoryLimit, config.TimerMemory = limit, 1
 		var used atomic.Int64
 		cl := c.run(config, Deps{MemoryInUse: used.Load})
 		c.scheduleFar(cl, 0, timers)
@@ -103,17 +103,12 @@ func TestTimersOnDiskStayThereWhileMemoryIsFull(t *testing.T) {
 		if _, err := cl.Split(t.Context(), 2); !strings.Contains(fmt.Sprint(err), "node n1 has too little free memory for a split") {
 			t.Errorf("split: got %v, want a refusal that names the node", err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := cl.FireNow(ctx, farID(0), client.Change{})
-		if refusal, ok := errors.AsType[*client.OverloadedError](err); !ok || !strings.Contains(refusal.Limit, "--memory-limit") {
-			t.Errorf("fire: got %v, want a refusal that names the limit", err)
-		}
+		must(cl.FireNow(t.Context(), farID(0), client.Change{}))
 		must(cl.Cancel(t.Context(), farID(1)))
 		must(cl.Pause(t.Context(), farID(2), client.Pause{}))
 		for range 2 { // the second would be answered without an entry, and keep the timer in memory
 			must(cl.Touch(t.Context(), client.Timer{ID: farID(3), After: 24 * time.Hour, Queue: "q"}, client.Touch{KeepFirst: true}))
 		}
-		c.awaitStorage(cl, 0, timers-1)
+		c.awaitStorage(cl, 0, timers-1) // the fired one too, since it has no worker
 	})
 }

@@ -23,7 +23,7 @@ func (s *state) advanceClock(clock int64) {
 		s.clock = max(s.clock, clock)
 		return
 	}
-	s.clock, s.epochClock = clock, min(s.epochClock, clock)
+	s.clock, s.epochClock, s.restored = clock, min(s.epochClock, clock), min(s.restored, clock)
 	s.rewindWindows()
 	s.epochs = slices.Clone(s.epochs)
 	for i := range s.epochs {

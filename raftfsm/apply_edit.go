@@ -110,10 +110,10 @@ func (sm *machine) end(t *target, e *edit, how State, firing bool, l life) Resul
 	}
 	sm.s.finish(t, how, firing, l)
 	sm.s.remove(t)
-	sm.s.invalidateUndoCopies(t, sm.s.revision)
 	sm.observer.timerRemoved(t.slot, t.key())
 	sm.disarm(t.slot)
 	sm.observer.timerEnded(t.slot, how)
+	sm.s.invalidateUndoCopies(t, sm.s.revision) // last, since a copy may come from the store into the slot
 	return Result{Revision: sm.s.revision}
 }
 

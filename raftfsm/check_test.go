@@ -92,8 +92,14 @@ func (s *state) checkRecords(sum *uint64) error {
 		payloads += int64(len(c.payload))
 		*sum += s.recordSum(&r, &c)
 	}
-	for _, counts := range s.far.queues {
+	for key, counts := range s.far.queues {
 		payloads += counts.payloadBytes
+		switch kindOf(key.namespace) {
+		case deadLetterRecord:
+			dead += int(counts.timers)
+		case timerRecord:
+			paused += int(counts.paused)
+		}
 	}
 	if payloads != s.payloads || paused != s.paused || dead != s.dead {
 		return fmt.Errorf("payloads of %d bytes, %d paused, %d dead, counted %d, %d, %d", payloads, paused, dead, s.payloads, s.paused, s.dead)

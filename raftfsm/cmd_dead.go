@@ -166,6 +166,31 @@ func (sm *machine) lettersOf(namespace, queue string, limit int) (keys []string,
 		limit = MaxBatchItems
 	}
 	s := sm.s
+	if s.level < laneLevel {
+		return sm.lettersBelowLaneLevel(namespace, queue, limit)
+	}
+	if sm.lettersScanned > maxLettersScanned {
+		return nil, true
+	}
+	if all := s.usages.all[namespace]; all != nil && queue != "" {
+		sm.lettersScanned += int(all.timers) // how many are in the table differs between replicas
+	}
+	s.order.from(namespace, "", func(slot uint32) bool {
+		r := s.table.at(slot)
+		p := &s.table.profiles[r.profile]
+		if p.namespace == namespace && (queue == "" || p.queue == queue) && s.owns(&r) {
+			keys = append(keys, string(s.table.id(&r)))
+		}
+		return p.namespace == namespace && len(keys) <= limit
+	})
+	keys = append(keys, s.firstFarLetters(namespace, queue, limit+1)...)
+	slices.Sort(keys)
+	return keys[:min(len(keys), limit)], len(keys) > limit
+}
+
+// lettersBelowLaneLevel is lettersOf while all letters are in the table. It says that there are more if any letter follows.
+func (sm *machine) lettersBelowLaneLevel(namespace, queue string, limit int) (keys []string, more bool) {
+	s := sm.s
 	s.order.from(namespace, "", func(slot uint32) bool {
 		in := s.table.inner(s.table.where(slot))
 		p := &s.table.profiles[blobProfile(in)]
@@ -270,13 +295,14 @@ const runLettersLevel = 4
 func (sm *machine) boundRunLetters(namespace string, newest *logv1.Dead) {
 	s := sm.s
 	series, ok := seriesOf(deadLetterNamespace(namespace), newest)
-	if !ok || s.level < runLettersLevel || len(s.runLetters[series]) <= MaxRunLetters {
+	if !ok || s.level < runLettersLevel || series.children && !s.hasParent(namespace, series.id) {
 		return
 	}
-	if series.children && !s.hasParent(namespace, series.id) {
+	keys := s.firstOfSeries(series, MaxRunLetters+1)
+	if len(keys) <= MaxRunLetters {
 		return
 	}
-	oldest := s.find(series.namespace, s.runLetters[series][0])
+	oldest := s.find(series.namespace, keys[0])
 	s.remove(&oldest)
 	sm.observer.letterDropped()
 }

@@ -119,8 +119,9 @@ func (sm *machine) openFence(m *logv1.Gate) Result {
 		return Result{Code: StaleEpoch, Detail: "tokens would not grow under this epoch"}
 	case o.Adopting:
 		o.copy = 0 // restores count by themselves
-	default:
-		sm.restartDeadlines()
+		s.restored = m.RestoredMs
+	case s.level >= recoveryLevel:
+		s.restored = s.now()
 	}
 	o.Closed = false
 	o.Adopting = false
@@ -183,6 +184,9 @@ func (sm *machine) evict(namespace, id string) target {
 
 func (sm *machine) importRecord(m *logv1.Record) {
 	s := sm.s
+	if !s.ownership.Adopting && m.Timer.Extra != nil {
+		sm.recordReturn(&target{}, &edit{extra: m.Timer.Extra})
+	}
 	r, b := s.recordFromMessage(m)
 	if !s.ownership.Adopting { // those of several shards come together
 		r.accepted = s.accepted + 1

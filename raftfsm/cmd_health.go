@@ -2,8 +2,6 @@ package raftfsm
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 )
@@ -331,29 +329,6 @@ func (sm *machine) recordReturn(t *target, e *edit) {
 	}
 }
 
-// restartDeadlines is recordReturn for all timers of a restore, when their shard opens. They keep their revisions.
-func (sm *machine) restartDeadlines() {
-	s := sm.s
-	if s.level < recoveryLevel {
-		return
-	}
-	var slots []uint32
-	for _, deadlines := range s.deadlines {
-		slots = slices.AppendSeq(slots, maps.Keys(deadlines.places))
-	}
-	for _, slot := range slots { // each changes only itself, so their order does not matter
-		t := target{slot: slot, found: true, record: s.table.at(slot)}
-		if d, _ := s.table.deadlineOf(&t.record); d.since >= s.now() {
-			continue
-		}
-		e := s.edit(&t)
-		sm.recordResume(&t, e)
-		e.body.extra = encodeExtra(e.extra)
-		e.record.profile = s.table.intern(s.seed, &e.profile)
-		s.replace(&t, &e.record, &e.body)
-	}
-}
-
 // miss applies a Miss.
 func (sm *machine) miss(t *target, m *logv1.Miss) Result {
 	if standIn := sm.s.standInOf(t); standIn.found && sm.s.hasPassed(&standIn, m) {
@@ -373,14 +348,14 @@ func (sm *machine) miss(t *target, m *logv1.Miss) Result {
 
 // hasPassed reports whether a record has the deadline which a Miss is about, and that deadline has passed.
 func (s *state) hasPassed(t *target, m *logv1.Miss) bool {
-	d, open := s.table.deadlineOf(&t.record)
+	d, open := s.deadlineOf(&t.record)
 	return open && d.since == m.SinceMs && s.now() >= d.at
 }
 
 // missIfLate is called before a success is recorded. It may come after the deadline and before any leader has proposed a
 // Miss, as after an outage of the cluster.
 func (sm *machine) missIfLate(m monitored) {
-	if d, open := sm.s.table.deadlineOf(&m.target.record); open && sm.s.now() > d.at {
+	if d, open := sm.s.deadlineOf(&m.target.record); open && sm.s.now() > d.at {
 		sm.markMissed(m, "the run succeeded too late")
 	}
 }
@@ -388,7 +363,7 @@ func (sm *machine) missIfLate(m monitored) {
 // missAtEnd is called before a timer ends with a run that was due and has not succeeded. It does not wait for the
 // deadline, because nothing would be left to miss it.
 func (sm *machine) missAtEnd(m monitored, reason string) {
-	if d, open := sm.s.table.deadlineOf(&m.target.record); open && d.since <= sm.s.now() {
+	if d, open := sm.s.deadlineOf(&m.target.record); open && d.since <= sm.s.now() {
 		sm.markMissed(m, reason)
 	}
 }

@@ -94,11 +94,16 @@ const (
 
 // leeway is how long before the due time of its record a timer may need a correction.
 func (h Header) leeway() int64 {
-	switch {
-	case h.slack > 0:
-		return h.slack + correctAhead
-	case h.local:
+	if h.local && h.slack == 0 {
 		return zoneShiftMillis
+	}
+	return h.touchLeeway()
+}
+
+// touchLeeway is the leeway that comes from a touch.
+func (h Header) touchLeeway() int64 {
+	if h.slack > 0 {
+		return h.slack + correctAhead
 	}
 	return 0
 }
@@ -109,8 +114,8 @@ type Verdict uint8
 // Verdicts of Dispatch. Only Deliver marks the timer as in flight. The others ask for a command, and Prepare locks the
 // timer for it.
 const (
-	// Refused: the ref is stale, locked, dispatched already, parked or behind an earlier notice, or the epoch does not
-	// lead.
+	// Refused: the ref is stale, locked, dispatched already or parked, it is behind far timers or an earlier notice, or
+	// the epoch does not lead.
 	Refused Verdict = iota
 	// Deliver: send it to a consumer.
 	Deliver
@@ -235,4 +240,18 @@ func (t Token) Retry(text string) *Command {
 		HandedMs:   t.DispatchedAt,
 		Error:      text,
 	}}}
+}
+
+// Lane names the timers of a shard that are dispatched in one order.
+type Lane struct {
+	Namespace, Queue string
+	Priority         uint8
+}
+
+// Backlog is the timers of a lane that are due and in no ready list: they are on disk, or wait in memory behind those.
+type Backlog struct {
+	Lane
+	Timers int64
+	// Due is that of the first, Unix milliseconds.
+	Due int64
 }

@@ -11,10 +11,10 @@ import (
 
 // The code of commands knows the table alone: looking for a far timer brings it there. That is a read of the disk under
 // the lock, during which no timer of the shard fires. So each call first fetches the timers that it names, without the
-// lock. What is left under the lock are names that only Apply can work out, as that of a run or of a notice, and what
-// is beyond maxFetchBytes.
+// lock. What is left under the lock are names that only Apply can work out, as that of a run, a notice or a dead
+// letter, and what is beyond maxFetchBytes.
 //
-// A timer that is nearly due cannot be spilled again, so a call that only reads it must not keep it in memory. A call
+// A timer that stays in memory is written again by a later spill, so a call that only reads it must not keep it. A call
 // therefore borrows: at its end, and at the end of each command, it gives back the timers that it has brought in and
 // not changed. So however many timers a call names, it holds maxFetchBytes and one command's timers beside those that
 // it changes.
@@ -36,11 +36,12 @@ func (f *FSM) faultIn(namespace, id string) bool {
 		return false
 	}
 	name := farName(namespace, id)
-	store := s.far.store.View()
-	defer store.Close()
-	found, err := getFar(store, name)
-	if err != nil {
-		_ = f.failFar(s, err) // whoever has looked asks for the poison before it answers
+	var found *farRecord
+	f.readLocked(func(store farstore.View) (err error) {
+		found, err = getFar(store, name)
+		return err
+	})
+	if f.poison != nil {
 		return false
 	}
 	f.noteFetched(name, found)
@@ -54,7 +55,7 @@ func (f *FSM) noteFetched(name string, found *farRecord) {
 	case found == nil:
 		s.far.absent.add(name)
 	case s.far.hidden[name] == 0:
-		r := f.addToTable(found)
+		_, r := f.addToTable(found)
 		s.countSpillable(&r, 1)
 	}
 }
@@ -73,6 +74,12 @@ func (s *state) appendFarNamedBy(names []string, c *command) []string {
 	case *logv1.Atomic:
 		for i := range c.parts {
 			names = s.appendFarNamedBy(names, &c.parts[i])
+		}
+	case *logv1.Undo:
+		names = s.appendIfFar(names, JobNamespace(c.namespace, m.Job), c.id)
+	case letterSelector:
+		for _, key := range m.GetKeys() {
+			names = s.appendIfFar(names, deadLetterNamespace(c.namespace), key)
 		}
 	case *logv1.Import:
 		for _, key := range m.Gone {
@@ -100,7 +107,7 @@ func (f *FSM) fetch(names []string) loan {
 		store.Close()
 		f.mu.Lock()
 		if err != nil {
-			_ = f.failFar(s, err) // as in faultIn
+			_ = f.failFar(s, err) // as in readLocked
 			break
 		}
 		if f.s == s && s.far.generation == generation {
@@ -153,12 +160,15 @@ func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	if !t.found || t.record.revision != hidden.revision || !s.far.strays && !f.s.owns(&t.record) {
 		return false
 	}
-	timer := s.table.farRecordOf(&t.record)
+	timer := s.table.farRecordOf(&t.record, hidden.at)
 	if f.leader.needsSlot(t.slot, &t.record, &timer.body) || timer.sum(&s.scratch) != hidden.sum {
 		return false
 	}
 	s.countSpillable(&t.record, -1)
 	f.dropFromTable(t.slot, &timer, hidden.sum)
+	if hidden.at.before(s.far.unindexed.next) {
+		s.far.enterLanes(t.namespace, hidden.lanes, hidden.at.accepted)
+	}
 	s.far.reveal(hidden.name)
 	s.far.forgetMove(hidden.name)
 	return true
@@ -242,34 +252,66 @@ func (f *FSM) ReadSizes(cmds []*Command) []int {
 
 // freesTimer reports whether the content of a timer which exists is not in memory after a command, whatever its outcome.
 func freesTimer(cmd *Command) bool {
-	return cmd.GetJob() == "" && (cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
+	return cmd.GetJob() == "" &&
+		(cmd.GetCancel() != nil || cmd.GetMerge() != nil || cmd.GetPurge() != nil || cmd.GetSchedule() != nil && !MayAnswer(cmd))
 }
 
-// addToTable moves a visible timer from the store into the table, and returns its record there. The sums and the usage of
-// the state count table and store, so they stay. Called with mu held.
-func (f *FSM) addToTable(c *farRecord) record {
+// addToTable moves a visible timer from the store into the table, and returns its slot and record there. The sums and the
+// counts of the state are of table and store, so they stay. Called with mu held.
+func (f *FSM) addToTable(c *farRecord) (uint32, record) {
 	s := f.s
 	r := c.record
 	r.profile = s.table.intern(s.seed, &c.profile)
+	c.profile = s.table.profiles[r.profile] // with texts that last
 	slot := s.table.alloc()
 	s.table.set(slot, &r, &c.body)
 	s.byKey.Put(s.hash(c.profile.namespace, c.body.id), slot)
 	s.order.put(slot)
-	s.count(&r, &c.body, 1)
-	sum := c.sum(&s.scratch)
-	s.far.count(c, sum, -1)
+	s.indexRecord(&r, &c.body, 1)
+	hidden := c.tombstone()
+	hidden.name, hidden.revision, hidden.sum = strings.Clone(c.name), r.revision, c.sum(&s.scratch)
+	s.far.count(c, hidden.sum, -1)
 	s.far.noteMove(c.name)
-	s.far.hide(tombstone{
-		name:     strings.Clone(c.name),
-		at:       c.at,
-		tags:     c.tags(),
-		recurs:   c.recurs(),
-		revision: r.revision,
-		sum:      sum,
-	})
+	s.far.hide(hidden)
 	f.leader.timerAdded(slot, c.key())
 	f.arm(slot, &r)
-	return r
+	return slot, r
+}
+
+// scanLocked implements lender.
+func (f *FSM) scanLocked(prefix string, visit func(*farRecord) bool) {
+	f.readLocked(func(store farstore.View) error {
+		hides := func(name string) bool { return f.s.far.hidden[name] > 0 }
+		return scanFar(store, []byte(prefix), prefixEnd(prefix), hides, visit)
+	})
+}
+
+// firstOfLane implements lender.
+func (f *FSM) firstOfLane(l *lane) (id string, ok bool) {
+	first := lastPosition
+	f.readLocked(func(store farstore.View) error {
+		return scanLane(store, l.key, l.next, func(e *laneEntry) bool {
+			if ok = !f.s.far.hides(e); ok {
+				id, first = strings.Clone(e.id), e.at
+			}
+			return !ok
+		})
+	})
+	f.moveOn(l, first)
+	l.nextWeight = 0
+	return id, ok
+}
+
+// readLocked reads the store under the lock, if there is one.
+func (f *FSM) readLocked(read func(farstore.View) error) {
+	if f.poison != nil || f.s.far.store == nil {
+		return
+	}
+	store := f.s.far.store.View()
+	defer store.Close()
+	if err := read(store); err != nil {
+		_ = f.failFar(f.s, err) // whoever has looked asks for the poison before it answers
+	}
 }
 
 // failFar stops the replica after the store of a state has failed. Nothing depends on a store that was replaced

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -39,7 +40,8 @@ type farChange struct {
 	before  []*Command
 	overdue bool
 	command *Command
-	want    Growth
+	// want is the growth of a command that does not keep its timer.
+	want *Growth
 }
 
 func farChanges() map[string]farChange {
@@ -50,59 +52,53 @@ func farChanges() map[string]farChange {
 	deadline := &logv1.Extra{Reporting: &logv1.Reporting{SucceedWithinMs: day}}
 	daily := func() *Command { return applyOf("r", 1, &logv1.Repeat{EveryMs: day, StartMs: day}) }
 	return map[string]farChange{
-		"reschedule to near":     {command: reschedule("t0", 1500), want: LoadedTimers},
-		"reschedule to far":      {command: reschedule("t0", day), want: PassingTimers},
-		"postpone overdue":       {overdue: true, command: reschedule("t0", day), want: PassingTimers},
-		"fire":                   {command: fire, want: LoadedTimers},
-		"freeze":                 {command: pauseTimer("t0", true), want: LoadedTimers},
-		"pause":                  {command: pauseTimer("t0", false), want: PassingTimers},
-		"pause overdue":          {overdue: true, command: pauseTimer("t0", false), want: LoadedTimers},
-		"touch to near":          {command: touchOf("t0", 500, 0, &logv1.Touch{KeepFirst: true}), want: LoadedTimers},
-		"touch to far":           {command: touchOf("t0", day, 0, &logv1.Touch{KeepFirst: true}), want: PassingTimers},
-		"touch to a near bound":  {command: touchOf("t0", day, 0, &logv1.Touch{MaxWaitMs: 500}), want: LoadedTimers},
-		"replace by near":        {command: replace(1500, nil), want: LoadedTimers},
-		"replace by far":         {command: replace(day, nil), want: PassingTimers},
-		"replace with window":    {command: replace(day, &logv1.Extra{WindowMs: 100}), want: LoadedTimers},
-		"replace with deadline":  {command: replace(day, deadline), want: LoadedTimers},
-		"cancel":                 {command: cancel("t0"), want: NoGrowth},
-		"cancel overdue":         {overdue: true, command: cancel("t0"), want: NoGrowth},
-		"job over overdue timer": {overdue: true, command: forJob("j", cancel("t0")), want: NewTimers},
+		"reschedule to near":     {command: reschedule("t0", 1500)},
+		"reschedule to far":      {command: reschedule("t0", day)},
+		"postpone overdue":       {overdue: true, command: reschedule("t0", day)},
+		"fire":                   {command: fire},
+		"freeze":                 {command: pauseTimer("t0", true)},
+		"pause":                  {command: pauseTimer("t0", false)},
+		"pause overdue":          {overdue: true, command: pauseTimer("t0", false)},
+		"touch to near":          {command: touchOf("t0", 500, 0, &logv1.Touch{KeepFirst: true})},
+		"touch to far":           {command: touchOf("t0", day, 0, &logv1.Touch{KeepFirst: true})},
+		"touch to a near bound":  {command: touchOf("t0", day, 0, &logv1.Touch{MaxWaitMs: 500})},
+		"replace by near":        {command: replace(1500, nil)},
+		"replace by far":         {command: replace(day, nil)},
+		"replace with window":    {command: replace(day, &logv1.Extra{WindowMs: 100})},
+		"replace with deadline":  {command: replace(day, deadline)},
+		"cancel":                 {command: cancel("t0"), want: new(NoGrowth)},
+		"cancel overdue":         {overdue: true, command: cancel("t0"), want: new(NoGrowth)},
+		"job over overdue timer": {overdue: true, command: forJob("j", cancel("t0")), want: new(Byproducts)},
 		"resume": {
 			before:  []*Command{pauseTimer("t0", false)},
 			command: resumeTimer("t0"),
-			want:    PassingTimers,
 		},
 		"resume overdue": {
 			before:  []*Command{pauseTimer("t0", false)},
 			overdue: true,
 			command: resumeTimer("t0"),
-			want:    LoadedTimers,
 		},
 		"apply a near rule": {
 			before:  []*Command{daily()},
 			command: applyOf("r", 1, &logv1.Repeat{EveryMs: 500, StartMs: 500}),
-			want:    LoadedTimers,
 		},
 		"apply a far rule": {
 			before:  []*Command{daily()},
 			command: applyOf("r", 1, &logv1.Repeat{EveryMs: 2 * day, StartMs: 2 * day}),
-			want:    PassingTimers,
 		},
 		"undo to near": {
 			before:  []*Command{reschedule("t0", 1500), forJob("j", reschedule("t0", day))},
 			command: undoOf("j", "t0"),
-			want:    LoadedTimers,
 		},
 		"undo to far": {
 			before:  []*Command{forJob("j", reschedule("t0", day))},
 			command: undoOf("j", "t0"),
-			want:    PassingTimers,
 		},
 	}
 }
 
-// Timers on disk were rescheduled or frozen while memory was short, and nothing was refused. Each verdict is compared with
-// what happens: whether a spill can take the timer out of memory again.
+// Timers on disk were rescheduled or frozen while memory was short, and nothing was refused. Whatever the change, a spill can
+// take the timer out of memory again.
 func TestAChangeThatKeepsAFarTimerIsGrowth(t *testing.T) {
 	t.Parallel()
 	for name, c := range farChanges() {
@@ -116,33 +112,32 @@ func TestAChangeThatKeepsAFarTimerIsGrowth(t *testing.T) {
 		if c.overdue {
 			now = 9000
 		}
-		if got := g.f.GrowthOf(c.command); got != c.want {
-			t.Errorf("%s: the growth is %d, want %d", name, got, c.want)
+		if got, want := g.f.GrowthOf(c.command), *cmp.Or(c.want, new(PassingTimers)); got != want {
+			t.Errorf("%s: the growth is %d, want %d", name, got, want)
 		}
 		if stats := g.f.FarStats(); stats.TableBytes >= largePayload || stats.Tombstones > 0 {
 			t.Errorf("%s: the question has kept its timer: %+v", name, stats)
 		}
-		var named command
-		named.setFrom(c.command)
 		r := g.one(1, now, c.command)
-		g.spill(nil)
-		if stays := g.f.s.findInTable(DefaultNamespace, named.id).found; r.Code != OK || stays != (c.want == LoadedTimers) {
-			t.Errorf("%s: the result is %+v, and the timer stays in memory: %v", name, r, stays)
+		now += 6000
+		g.trim(0)
+		if stats := g.f.FarStats(); r.Code != OK || stats.TableBytes > 0 {
+			t.Errorf("%s: the result is %+v, and a trim leaves %+v", name, r, stats)
 		}
 	}
 }
 
-// The leader may have a timer in memory that a follower with less memory has on disk.
+// The leader may have a timer in memory that a follower with less memory has on disk, and cannot spill again once it is near.
 func TestAFarTimerInMemoryMayBeFarElsewhere(t *testing.T) {
 	t.Parallel()
-	g := newFarLeader(t, 0, 1)
+	g := newFarLeaderAt(t, 0, 1, farLevel)
 	g.must(OK, schedule("far", 5000))
 	g.must(OK, schedule("near", 1500))
 	var got []Growth
 	for _, c := range []*Command{reschedule("far", 1500), reschedule("far", day), reschedule("near", 1200)} {
 		got = append(got, g.f.GrowthOf(c))
 	}
-	if want := []Growth{LoadedTimers, NoGrowth, NoGrowth}; !slices.Equal(got, want) {
+	if want := []Growth{LoadedTimers, LoadedTimers, NoGrowth}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

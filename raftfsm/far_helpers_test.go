@@ -68,10 +68,28 @@ func (r *replica) spill(meanwhile between) int {
 }
 
 // load loads all that wakes before an instant, and returns how many timers that were.
-func (r *replica) load(until int64, meanwhile between) (total int) {
+func (r *replica) load(until int64, meanwhile between) int {
+	r.t.Helper()
+	return r.loadWithin(LoadLimits{Now: until - 1, Until: until, Credit: 1 << 50}, meanwhile)
+}
+
+// loadAll brings back all that is in the store.
+func (r *replica) loadAll() int {
+	r.t.Helper()
+	return r.loadWithin(LoadLimits{All: true}, nil)
+}
+
+// loadWithin reviews the lanes, and loads for as long as there is work.
+func (r *replica) loadWithin(limits LoadLimits, meanwhile between) (total int) {
+	r.t.Helper()
+	r.f.ReviewLanes(limits)
+	return r.loadMore(meanwhile)
+}
+
+func (r *replica) loadMore(meanwhile between) (total int) {
 	r.t.Helper()
 	for more := true; more; {
-		loaded, rest, err := r.f.Load(until, meanwhile)
+		loaded, rest, err := r.f.Load(meanwhile)
 		if err != nil {
 			r.t.Fatal(err)
 		}
@@ -79,6 +97,14 @@ func (r *replica) load(until int64, meanwhile between) (total int) {
 	}
 	r.checkState()
 	return total
+}
+
+// trim spills all but so much memory, and returns how many timers that were.
+func (r *replica) trim(keep int64) int {
+	r.t.Helper()
+	moved := must(r.f.Spill(context.Background(), SpillLimits{Most: math.MaxInt64, Trim: true, Keep: keep}, between(nil)))
+	r.checkState()
+	return moved
 }
 
 // persisted is a snapshot with the name of its checkpoint.
@@ -131,19 +157,19 @@ func (s *state) checkFar() error {
 			return fmt.Errorf("%q has %d tombstones, counted %d", name, hidden[name], n)
 		}
 	}
-	if s.far.store == nil {
-		return nil
+	if err := s.checkLanes(); err != nil || s.far.store == nil {
+		return err
 	}
 	store := s.far.store.View()
 	defer store.Close()
-	counted := newFarTimers()
+	counted := newFarTimers(nil)
 	var wrong error
-	err := scanFar(store, []byte(recordPrefix), prefixEnd(recordPrefix), func(c *farRecord) bool {
+	err := scanFar(store, []byte(recordPrefix), prefixEnd(recordPrefix), nil, func(c *farRecord) bool {
 		if hidden[c.name] > 0 {
 			return true
 		}
 		counted.count(c, c.sum(&s.scratch), 1)
-		if s.findInTable(c.profile.namespace, c.body.id).found || s.far.absent.has(c.name) || c.at.before(s.far.next) {
+		if s.findInTable(c.profile.namespace, c.body.id).found || s.far.absent.has(c.name) || s.wasPassed(c) {
 			wrong = fmt.Errorf("%q is in the store, and in the table, known to be absent or passed by the loader", c.name)
 		}
 		return wrong == nil
@@ -153,16 +179,67 @@ func (s *state) checkFar() error {
 	}
 	for key, counts := range counted.queues {
 		got := s.far.queues[key]
-		if got != nil && got.lead > counts.lead { // it is a bound
-			counts.lead = got.lead
+		if got != nil { // they are bounds
+			counts.lead, counts.lastFailure = max(counts.lead, got.lead), max(counts.lastFailure, got.lastFailure)
 		}
 		if got == nil || *got != *counts {
 			return fmt.Errorf("queue %v has %+v in the store, counted %+v", key, *counts, got)
 		}
 	}
-	if counted.sum != s.far.sum || counted.timers != s.far.timers || counted.paused != s.far.paused {
+	if counted.sum != s.far.sum || counted.timers != s.far.timers || counted.copies != s.far.copies {
 		return fmt.Errorf("the store has %d timers with sum %x, counted %d with %x",
 			counted.timers, counted.sum, s.far.timers, s.far.sum)
+	}
+	return nil
+}
+
+// wasPassed reports whether the loader would never come to a record.
+func (s *state) wasPassed(c *farRecord) bool {
+	if !c.at.before(s.far.unindexed.next) || !s.part().has(c) {
+		return false
+	}
+	for key, at := range c.eachLane() {
+		if l := s.far.lanes[key]; l == nil || at.before(l.next) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkLanes verifies the heads and the waiters, and the counts of overdue timers.
+func (s *state) checkLanes() error {
+	c, heads := &s.far, map[*lane]int64{}
+	for slot, t := range c.heads {
+		if s.table.where(slot) == 0 {
+			return fmt.Errorf("slot %d is free, and in a head", slot)
+		}
+		if t.headNumber == t.lane.headNumber {
+			heads[t.lane] += int64(t.weight)
+		}
+	}
+	for slot, w := range c.waiters {
+		if s.table.at(slot).accepted != w.at.accepted || w.at.before(w.lane.next) || w.lane.waiters.Items()[w.index] != w {
+			return fmt.Errorf("slot %d waits for nothing, or has another timer", slot)
+		}
+	}
+	for key, l := range c.lanes {
+		if heads[l] != l.head {
+			return fmt.Errorf("the head of lane %v weighs %d, counted %d", key, heads[l], l.head)
+		}
+		if c.store == nil || c.strays {
+			continue
+		}
+		store, overdue := c.store.View(), int64(0)
+		err := scanLane(store, key, firstPosition, func(e *laneEntry) bool {
+			if e.at.before(l.counted) && !c.hides(e) {
+				overdue++
+			}
+			return true
+		})
+		store.Close()
+		if err != nil || overdue != l.overdue {
+			return fmt.Errorf("lane %v has %d overdue timers, counted %d: %v", key, overdue, l.overdue, err)
+		}
 	}
 	return nil
 }

@@ -1,97 +1,363 @@
 package raftfsm
 
 import (
-	"math"
-	"slices"
+	"cmp"
+	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/farstore"
 )
 
-// Every replica loads its far timers well before they are due, so the wheel, the executor and a failover need not know
-// of the store. The loader can be behind all the same: after a long outage, after a clock has jumped, or while memory is
-// short. Timers that are in memory and come later than a far one of their queue then wait for it, so that deliveries
-// stay in order.
+// Every replica loads the head of each lane before it is due, so the wheel, the executor and a failover need not know of
+// the store. A timer in memory that comes behind the cursor of its lane waits for the loader, so that deliveries stay in
+// order. No timer waits for another lane.
+//
+// The loader is one goroutine. It calls ReviewLanes several times a second, and Load for as long as that has more to do,
+// or when FarOptions.WakeLoader has been called.
 
-// loadStepBytes bounds what one call of Load reads, beside moveStep.
-const loadStepBytes = 1 << 20
+const (
+	// loadStepBytes bounds what one call of Load reads, beside moveStep.
+	loadStepBytes = 1 << 20
+	// lookAhead is how many entries a load reads beyond those that it wants, to get past hidden ones.
+	lookAhead = 32
+	// countStep is how many overdue timers one call of Load counts.
+	countStep = 4 * moveStep
+	// A backlog is offered again after firstOfferMillis, and then ever less often.
+	firstOfferMillis, lastOfferMillis = 1000, 30_000
+)
 
-// Load brings the first far timers that wake before an instant into the table: as many as are worth one turn of the
-// lock. It returns their number, and whether there may be more. It must not run beside itself.
-func (f *FSM) Load(until int64, progress Progress) (loaded int, more bool, err error) {
+// ReviewLanes divides the credit among the lanes, and finds those that have work for Load.
+func (f *FSM) ReviewLanes(limits LoadLimits) {
 	f.mu.Lock()
-	s, c := f.s, &f.s.far
-	if f.o.TestClock != nil { // its time is not the caller's
-		until = math.MaxInt64
+	defer f.mu.Unlock()
+	c := &f.s.far
+	limits.All = limits.All || f.o.TestClock != nil // its time is not the caller's
+	if limits.Full && !c.plan.Full {
+		c.unindexed.used = 0
 	}
+	c.plan = loadPlan{LoadLimits: limits, epoch: c.plan.epoch}
 	if c.timers == 0 {
-		f.moveNext(lastPosition)
-		f.push()
+		f.closeLanes()
 	}
-	if f.poison != nil || c.next.wake >= until {
-		f.mu.Unlock()
+	c.divideCredit()
+	c.soonest, c.chores = lastPosition.wake, c.chores[:0]
+	f.reviewLane(c.unindexed)
+	for _, l := range c.lanes {
+		f.reviewLane(l)
+	}
+	c.plan.epoch = f.leader.dispatchEpoch
+	c.plan.stalled = c.unindexed.next.wake < limits.Now-imminentMillis && !c.unindexed.queued
+	f.push()
+}
+
+// closeLanes ends all lanes, once the store has no visible record. Called with mu held.
+func (f *FSM) closeLanes() {
+	c := &f.s.far
+	f.moveOn(c.unindexed, lastPosition)
+	for _, l := range c.lanes {
+		f.moveOn(l, lastPosition)
+	}
+}
+
+// divideCredit sets the shares of the plan, and lets what the lanes have used fade.
+func (c *farTimers) divideCredit() {
+	p := &c.plan
+	var backlogs, coming int64
+	for _, l := range c.lanes {
+		l.used = l.used * usedKeptPercent / 100
+		p.used += l.used
+		switch {
+		case l.next.wake >= c.loadsUntil(l):
+		case l.next.wake <= p.Now:
+			backlogs++
+		default:
+			coming++
+		}
+	}
+	p.backlogShare = p.Credit / creditPools / max(backlogs, 1)
+	p.comingShare = p.Credit / creditPools / max(coming, 1)
+}
+
+// reviewLane is ReviewLanes for one lane. Called with mu held.
+func (f *FSM) reviewLane(l *lane) {
+	c := &f.s.far
+	isDue := f.leader.leads() && l != c.unindexed && l.loadTime(l.next) <= c.plan.Now
+	switch {
+	case !isDue:
+		l.offerAt, l.offerEvery = 0, 0
+	case l.key.class.isPriority():
+		f.offerInTurn(l)
+	case l.used == 0 && !c.plan.Full:
+		l.forgetHead() // nothing orders these timers, so those that are stuck, as at a quota, hold up no others
+	}
+	c.queueIfHungry(l)
+	if l.next.wake > c.plan.Now || l == c.unindexed {
+		c.soonest = min(c.soonest, l.loadTime(l.next))
+	}
+	if l != c.unindexed && l.nextWeight == 0 || f.needsCount(l) {
+		c.chores = append(c.chores, l)
+	}
+}
+
+// offerInTurn offers a backlog to consumers if it is time for that. Called with mu held.
+func (f *FSM) offerInTurn(l *lane) {
+	p := &f.s.far.plan
+	if p.epoch != f.leader.dispatchEpoch || l.offerAt > p.Now+lastOfferMillis { // a new leader, or the clock went back
+		l.offerAt, l.offerEvery = 0, 0
+	}
+	if p.Now >= l.offerAt {
+		l.offerEvery = min(max(2*l.offerEvery, firstOfferMillis), lastOfferMillis)
+		l.offerAt = p.Now + l.offerEvery
+		f.offer(l)
+	}
+}
+
+func (f *FSM) offer(l *lane) {
+	if f.o.Far.Offer != nil && f.leader.leads() {
+		f.o.Far.Offer(l.key.public())
+	}
+}
+
+// Demand says that a consumer has room for timers of a lane, and that its ready list has none. It reports whether any
+// are due on disk. If so, the loader brings some whatever the lane's credit, and then calls FarOptions.Offer.
+func (f *FSM) Demand(key Lane) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := &f.s.far
+	l := c.lanes[key.key()]
+	if l == nil || f.poison != nil || l.next.wake > f.leader.nowIn(key.Namespace) {
+		return false
+	}
+	l.demanded = true
+	c.queueIfHungry(l)
+	return true
+}
+
+// EachBacklog tells of the lanes with timers that are due and in no ready list. Only the leader counts them, a moment
+// after they have fallen due. visit is called under the table's lock.
+func (f *FSM) EachBacklog(visit func(Backlog)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c, now := &f.s.far, f.leader.nowIn(DefaultNamespace)
+	for key, l := range c.lanes {
+		if key.class.isPriority() && l.next.wake <= now {
+			visit(Backlog{Lane: key.public(), Timers: max(l.overdue, 1) + int64(l.waiters.Len()), Due: l.next.wake})
+		}
+	}
+}
+
+// Load does one step of the work that the lanes have for the loader: as much as is worth one turn of the lock. It returns
+// how many timers it has brought into the table, and whether there may be more work. It must not run beside itself.
+func (f *FSM) Load(progress Progress) (loaded int, more bool, err error) {
+	step := f.nextLoadStep()
+	if step == nil {
 		return 0, false, nil
 	}
-	store := c.store.View()
-	generation := c.generation
-	from := c.next
-	f.mu.Unlock()
-	timers, next, err := readForLoad(store, from, until)
-	store.Close()
+	err = step.read()
+	step.store.Close()
 	if err != nil {
-		f.locked(func() { err = f.failFar(s, err) })
+		f.locked(func() { err = f.failFar(step.s, err) })
 		return 0, false, err
 	}
-	progress.Step(StepLoadRead)
-	f.locked(func() {
-		if f.s != s || c.generation != generation || c.next != from {
-			more = true // a spill or a restore has come between
-			return
-		}
-		for i := range timers {
-			if t := &timers[i]; c.hidden[t.name] == 0 {
-				f.moveNext(t.at)
-				f.addToTable(t)
-				loaded++
-			}
-		}
-		f.moveNext(next)
-		f.push()
-		more = next.wake < until
-	})
-	progress.Step(StepLoadDone)
-	return loaded, more, nil
+	if len(step.records) > 0 {
+		progress.Step(StepLoadRead)
+	}
+	f.locked(func() { loaded = f.finishLoadStep(step) })
+	if len(step.records) > 0 {
+		progress.Step(StepLoadDone)
+	}
+	return loaded, true, nil
 }
 
-// readForLoad reads records from a position on, and the position of the first that it leaves.
-func readForLoad(store farstore.View, from position, until int64) (timers []farRecord, next position, err error) {
-	next = lastPosition
-	size := 0
-	var unreadable error
-	err = store.Scan(appendRecordKey(nil, from, ""), prefixEnd(recordPrefix), func(key, value []byte) bool {
-		var t farRecord
-		unreadable = t.readCopy(key, value)
-		if t.at.wake >= until || len(timers) == moveStep || size >= loadStepBytes {
-			next = t.at
+// loadStep is a stretch of one lane that is read without the lock.
+type loadStep struct {
+	s          *state
+	lane       *lane
+	store      farstore.View
+	generation uint64
+	// cursor is the lane's when the step began, and from where it reads.
+	cursor, from position
+	// counts is true if the step counts overdue timers, and moves no cursor.
+	counts bool
+	// It wants the records that wake before until and weigh room together; with getsOne at least the first.
+	until, room int64
+	getsOne     bool
+
+	// entries are the keys that were read, and end is the position of the first that was not. records belong to the first
+	// entries.
+	entries []laneEntry
+	end     position
+	records []farRecord
+}
+
+// nextLoadStep takes the next work; nil if there is none. Hungry lanes come before chores.
+func (f *FSM) nextLoadStep() *loadStep {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := &f.s.far
+	for f.poison == nil && c.store != nil && len(c.hungry)+len(c.chores) > 0 {
+		l, step := (*lane)(nil), loadStep{s: f.s, generation: c.generation, until: firstPosition.wake}
+		if len(c.hungry) > 0 {
+			l, c.hungry = c.hungry[0].lane, c.hungry[1:]
+			l.queued = false
+			step.until, step.room, step.getsOne = c.loadsUntil(l), c.creditOf(l)-l.head, c.getsOne(l)
+		} else {
+			l, c.chores = c.chores[0], c.chores[1:]
+			step.counts = l.nextWeight != 0
+		}
+		if l.next == lastPosition {
+			f.answerDemand(l)
+			continue
+		}
+		step.lane, step.cursor, step.from, step.store = l, l.next, l.next, c.store.View()
+		if step.counts && l.next.before(l.counted) {
+			step.from = l.counted
+		}
+		return &step
+	}
+	return nil
+}
+
+// read reads the entries of the step, and the records that it wants.
+func (st *loadStep) read() error {
+	st.end = lastPosition
+	if st.lane == st.s.far.unindexed { // it is set before the state is shared
+		return st.readUnindexed()
+	}
+	wanted, weight, most := 0, int64(0), lookAhead
+	if st.counts {
+		most = countStep
+	}
+	err := scanLane(st.store, st.lane.key, st.from, func(e *laneEntry) bool {
+		if len(st.entries) == wanted+most {
+			st.end = e.at
 			return false
 		}
-		timers, size = append(timers, t), size+len(value)
-		return unreadable == nil
+		if len(st.entries) == wanted && st.wants(e, wanted, weight) {
+			wanted, weight = wanted+1, weight+e.weight
+		}
+		st.keep(*e)
+		return true
 	})
-	if unreadable != nil {
-		err = unreadable
+	st.records = make([]farRecord, wanted)
+	for i := 0; i < wanted && err == nil; i++ {
+		e := &st.entries[i]
+		err = st.records[i].get(st.store, e.recordAt(), e.name())
 	}
-	return slices.Clip(timers), next, err
+	return err
 }
 
-// moveNext notes that no far timer is before a position, and arms the slots that have waited for that. Called with mu
-// held.
-func (f *FSM) moveNext(to position) {
-	c := &f.s.far
-	c.next = to
-	for c.waitingSlots.Len() > 0 && c.waitingSlots.Min().at.before(to) {
-		slot := c.waitingSlots.Pop().item
-		if r := f.s.table.at(slot); r.where != 0 {
-			f.arm(slot, &r)
+// readUnindexed is read for the lane whose keys are those of the records.
+func (st *loadStep) readUnindexed() error {
+	var weight int64
+	var unreadable error
+	err := st.store.Scan(appendRecordKey(nil, st.from, ""), prefixEnd(recordPrefix), func(key, value []byte) bool {
+		var r farRecord
+		if unreadable = r.readCopy(key, value); unreadable != nil {
+			return false
 		}
+		e := r.laneEntry(laneKey{queueKey: r.queue()}, r.at)
+		if !st.wants(&e, len(st.records), weight) {
+			st.end = r.at
+			return false
+		}
+		st.entries, st.records, weight = append(st.entries, e), append(st.records, r), weight+e.weight
+		return true
+	})
+	return cmp.Or(unreadable, err)
+}
+
+// wants reports whether the step reads the record of an entry, after so many others of some weight.
+func (st *loadStep) wants(e *laneEntry, others int, weight int64) bool {
+	fits := weight+e.weight <= st.room || others == 0 && st.getsOne
+	return fits && e.at.wake < st.until && others < moveStep && weight < loadStepBytes
+}
+
+// keep adds a copy of an entry of the step's lane.
+func (st *loadStep) keep(e laneEntry) {
+	e.lane, e.id = st.lane.key, strings.Clone(e.id)
+	st.entries = append(st.entries, e)
+}
+
+// finishLoadStep takes over what a step has read, and returns how many timers it has brought in. Called with mu held.
+func (f *FSM) finishLoadStep(st *loadStep) (loaded int) {
+	if f.s != st.s {
+		return 0
+	}
+	c, l := &f.s.far, st.lane
+	switch {
+	case c.generation != st.generation || l.next != st.cursor: // a spill or a call has come between
+	case st.counts:
+		c.countOverdue(st)
+	default:
+		loaded = f.addToHead(st)
+	}
+	f.push()
+	if loaded > 0 || l.next.wake >= c.loadsUntil(l) {
+		f.answerDemand(l)
+	}
+	c.queueIfHungry(l)
+	if !l.queued && l != c.unindexed && l.next != lastPosition && (l.nextWeight == 0 || f.needsCount(l)) {
+		c.chores = append(c.chores, l)
+	}
+	return loaded
+}
+
+// addToHead brings the records of a step into the table, and moves the cursor to the next visible one. It passes over
+// the timers that a split has given away. Called with mu held.
+func (f *FSM) addToHead(st *loadStep) (loaded int) {
+	c, l := &f.s.far, st.lane
+	for i := range st.entries {
+		e := &st.entries[i]
+		if c.hides(e) || c.strays && l.key.class != parkedClass && !f.s.part().Has(e.lane.namespace, e.id) {
+			continue
+		}
+		f.moveOn(l, e.at)
+		if i >= len(st.records) {
+			l.nextWeight = e.weight
+			return loaded
+		}
+		slot, _ := f.addToTable(&st.records[i])
+		c.joinHead(l, slot, e)
+		loaded++
+	}
+	f.moveOn(l, st.end)
+	l.nextWeight = 0
+	return loaded
+}
+
+// answerDemand tells the consumer that waits for a lane to look again. Called with mu held.
+func (f *FSM) answerDemand(l *lane) {
+	if l.demanded {
+		l.demanded = false
+		f.offer(l)
+	}
+}
+
+// needsCount reports whether a lane may have overdue timers that are not counted. Called with mu held.
+func (f *FSM) needsCount(l *lane) bool {
+	c := &f.s.far
+	hasBacklog := l.key.class.isPriority() && max(l.next.wake, l.uncounted) <= c.plan.Now
+	return hasBacklog && f.leader.leads() && c.unindexed.next == lastPosition
+}
+
+// countOverdue counts the entries of a step that are due.
+func (c *farTimers) countOverdue(st *loadStep) {
+	l, end := st.lane, st.end
+	for i := range st.entries {
+		e := &st.entries[i]
+		if e.at.wake > c.plan.Now {
+			end = e.at
+			break
+		}
+		if !c.hides(e) {
+			l.overdue++
+		}
+	}
+	l.uncounted = end.wake
+	if end.wake > c.plan.Now {
+		end = position{wake: c.plan.Now + 1}
+	}
+	if l.counted.before(end) {
+		l.counted = end
 	}
 }

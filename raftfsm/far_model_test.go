@@ -61,6 +61,7 @@ func runFarModel(t *testing.T, seed uint64) {
 		r.spill()
 		r.disturb("")
 		if seed%2 == 1 {
+			r.a.trim(0)
 			r.a.load(r.now+modelHorizon/2, nil)
 			r.a.spill(nil)
 		}
@@ -99,7 +100,7 @@ func (r *farRun) spill() {
 	if r.waiting != nil {
 		cancel()
 	}
-	limits := SpillLimits{Most: 200 << r.rng.IntN(8)}
+	limits := SpillLimits{Most: 200 << r.rng.IntN(8), Trim: r.rng.IntN(2) == 0, Keep: r.rng.Int64N(3000)}
 	moved, err := r.c.f.Spill(ctx, limits, between(r.disturb))
 	if err != nil && !errors.Is(err, errDiskFull) && !errors.Is(err, context.Canceled) {
 		r.Fatal(err)
@@ -118,7 +119,8 @@ func (r *farRun) disturb(string) {
 		r.c.looksLike(r.b, r.now)
 		r.compareReads(r.c, r.b)
 	case n < 38:
-		r.loaded += r.c.load(r.now+r.rng.Int64N(100), at(StepLoadRead, r.step))
+		limits := LoadLimits{Now: r.now, Until: r.now + r.rng.Int64N(100), Credit: 100 << r.rng.IntN(10), Full: r.rng.IntN(5) == 0}
+		r.loaded += r.c.loadWithin(limits, at(StepLoadRead, r.step))
 	case n < 41:
 		r.sameTimer()
 	case n < 42:
@@ -150,8 +152,8 @@ func (r *farRun) finishSnapshot() {
 	}
 	r.waiting = nil
 	restored.check()
-	restored.load(maxDueMillis, nil)
-	if stats := restored.f.FarStats(); restored.f.Hash() != r.hash || stats.Timers != 0 {
+	restored.loadAll()
+	if stats := restored.f.FarStats(); restored.f.Hash() != r.hash || stats.HasRecords() {
 		r.Fatalf("a restored replica has hash %x, want %x, and %+v", restored.f.Hash(), r.hash, stats)
 	}
 }

@@ -21,6 +21,7 @@ func (f *FSM) Scrub(pace func(bytes int) bool) error {
 		return nil
 	}
 	v := f.viewFar()
+	v.cursors = f.s.far.cursors()
 	f.mu.Unlock()
 	defer v.close()
 	if v.store != nil {
@@ -50,6 +51,9 @@ func (f *FSM) Scrub(pace func(bytes int) bool) error {
 	if wanted, err := s.readTags(pace); err != nil || !wanted {
 		return err
 	}
+	if wanted, err := s.readLanes(pace); err != nil || !wanted {
+		return err
+	}
 	if s.strays == 0 {
 		v.foundNoStrays()
 	}
@@ -65,19 +69,27 @@ type scrub struct {
 	sum                    uint64
 	// summaries and recurring are the hashes of the summaries that the records call for, less those that were found.
 	summaries, recurring uint64
-	// tags is the same for the keys of tags.
-	tags    uint64
-	scratch []byte
+	// tags and lanes are the same for their keys.
+	tags, lanes uint64
+	scratch     []byte
 }
 
 func (s *scrub) record(c *farRecord) {
 	s.timers++
 	s.sum += c.sum(&s.scratch)
-	if c.at.before(s.view.next) {
-		s.passed++
-	}
-	if !s.view.part.has(c) {
+	isStray := !s.view.part.has(c)
+	if isStray {
 		s.strays++
+	}
+	for lane, at := range c.eachLane() {
+		if !c.at.before(s.view.unindexed) {
+			break
+		}
+		e := c.laneEntry(lane, at)
+		s.lanes += s.hashEntry(&e)
+		if cursor, ok := s.view.cursors[lane]; !isStray && (!ok || at.before(cursor)) {
+			s.passed++
+		}
 	}
 	summary := s.hash(c, c.appendSummary)
 	s.summaries += summary
@@ -85,7 +97,7 @@ func (s *scrub) record(c *farRecord) {
 		s.recurring += summary
 	}
 	for tag := range c.tags().each() {
-		var key [1 + tagBytes + MaxNamespaceBytes + 1 + MaxIDBytes]byte
+		var key [2 + tagBytes + MaxNamespaceBytes + 1 + MaxIDBytes]byte
 		s.tags += xxhash.Sum64(appendTagKey(key[:0], tag, c.name))
 	}
 }
@@ -97,13 +109,34 @@ func (s *scrub) readTags(pace func(bytes int) bool) (wanted bool, err error) {
 		return true, nil
 	}
 	err = v.store.Scan([]byte(tagPrefix), prefixEnd(tagPrefix), func(key, _ []byte) bool {
-		if len(key) <= 1+tagBytes || !v.hides(nameInKey(key)) {
+		if !v.hides(nameInKey(key)) {
 			s.tags -= xxhash.Sum64(key)
 		}
 		wanted = pace(len(key))
 		return wanted
 	})
 	return wanted, v.fail(err)
+}
+
+// readLanes reads the keys of the lanes. A record that is in the unindexed lane may have them or not.
+func (s *scrub) readLanes(pace func(bytes int) bool) (wanted bool, err error) {
+	v, wanted := s.view, true
+	if v.store == nil {
+		return true, nil
+	}
+	err = scanLaneKeys(v.store, []byte(lanePrefix), prefixEnd(lanePrefix), func(e *laneEntry) bool {
+		if e.recordAt().before(v.unindexed) && !v.hides(e.name()) {
+			s.lanes -= s.hashEntry(e)
+		}
+		wanted = pace(len(s.scratch))
+		return wanted
+	})
+	return wanted, v.fail(err)
+}
+
+func (s *scrub) hashEntry(e *laneEntry) uint64 {
+	s.scratch = e.appendValue(e.appendKey(s.scratch[:0]))
+	return xxhash.Sum64(s.scratch)
 }
 
 func (s *scrub) hash(c *farRecord, appendValue func([]byte) []byte) uint64 {
@@ -117,7 +150,7 @@ func (s *scrub) verdict() error {
 		return fmt.Errorf("the store has %d timers, expected %d: %w", s.timers, v.timers, farstore.ErrDamaged)
 	case s.sum != v.sum:
 		return fmt.Errorf("the hash of the store's timers is %016x, expected %016x: %w", s.sum, v.sum, farstore.ErrDamaged)
-	case s.summaries != 0 || s.recurring != 0 || s.tags != 0:
+	case s.summaries != 0 || s.recurring != 0 || s.tags != 0 || s.lanes != 0:
 		return fmt.Errorf("the store's index does not match its timers: %w", farstore.ErrDamaged)
 	case s.passed > 0:
 		return fmt.Errorf("the loader has passed %d timers: %w", s.passed, farstore.ErrDamaged)

@@ -18,7 +18,7 @@ func TestARefDoesNotFitTheTimerThatIsLoadedIntoItsSlot(t *testing.T) {
 	r.spill(nil)
 	stale := r.describe("due").Ref
 	r.one(2, 1000, cancel("due"))
-	r.load(maxDueMillis, nil)
+	r.loadAll()
 	if loaded := r.describe("far"); loaded.Slot != stale.Slot || loaded.Revision != stale.Revision {
 		t.Fatalf("the test needs slot and revision of %+v for %+v", stale, loaded.Ref)
 	}
@@ -34,7 +34,7 @@ func TestFarTimersAreNotHeldForTheLoader(t *testing.T) {
 	g.f.o.Now = func() int64 { return now }
 	g.spillTimers(1)
 	g.must(OK, schedule("far", day))
-	if ok, held := g.describe("far").OK, g.f.s.far.waitingSlots.Len(); !ok || held > 0 {
+	if ok, held := g.describe("far").OK, len(g.f.s.far.waiters); !ok || held > 0 {
 		t.Errorf("a day before it is due the timer is OK: %v, and %d slots are held", ok, held)
 	}
 	now = day

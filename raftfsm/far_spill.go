@@ -7,11 +7,12 @@ import (
 	"fmt"
 
 	"github.com/carillon-timers/carillon/raftfsm/farstore"
+	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
 )
 
 // A spill has three steps, and Apply goes on beside all of them.
 //
-//  1. Plan: choose spillable timers in a shared view of the table, and hide each behind a tombstone.
+//  1. Plan: choose timers in a shared view of the table, and hide each behind a tombstone.
 //  2. Write them to the store, and delete what older tombstones hide.
 //  3. Finish: drop the tombstones. A timer that is still as it was written leaves the table; the tombstone of one that
 //     has changed stays, so a timer that is cancelled beside a spill does not come back.
@@ -27,6 +28,7 @@ const (
 	StepSpillPlanned = "spill-planned"
 	StepSpillWritten = "spill-written"
 	StepSpillDone    = "spill-done"
+	StepIndexWritten = "index-written"
 	StepLoadRead     = "load-read"
 	StepLoadDone     = "load-done"
 )
@@ -42,13 +44,27 @@ type Progress interface {
 type SpillLimits struct {
 	// A spill that would free less than Least is not worth its write. It moves timers of at most about Most.
 	Least, Most int64
+	// Trim also takes the tails of the lanes, so that timers of about Keep stay (far_trim.go).
+	Trim bool
+	Keep int64
+}
+
+// storeWrite is work beside Apply that writes to the store of a state.
+type storeWrite struct {
+	f        *FSM
+	s        *state
+	progress Progress
 }
 
 // spill is a call of Spill that is under way.
 type spill struct {
-	f        *FSM
-	s        *state
-	progress Progress
+	storeWrite
+	// level and part are those of the state, and now the time, when the timers were chosen. busy has the slots that were
+	// in flight.
+	level uint32
+	part  Part
+	now   int64
+	busy  map[uint32]bool
 	// view is the table as it was when the timers were chosen.
 	view   view
 	timers []spilled
@@ -61,6 +77,8 @@ type spilled struct {
 	farRecord
 	slot uint32
 	sum  uint64
+	// trimmed is true if it was chosen for its rank.
+	trimmed bool
 }
 
 // Spill moves spillable timers to the store, and deletes from it what has come back. It returns how many timers have
@@ -72,16 +90,19 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 		f.mu.Unlock()
 		return 0, nil
 	}
-	p := &spill{f: f, s: s, progress: progress, view: s.table.share()}
-	beyond := f.leader.nowIn(DefaultNamespace) + s.horizon
-	part := f.s.part()
+	p := &spill{storeWrite: storeWrite{f: f, s: s, progress: progress}, view: s.table.share(), busy: map[uint32]bool{}}
+	p.level, p.part, p.now = s.level, s.part(), f.leader.nowIn(DefaultNamespace)
+	limits.Trim = limits.Trim && s.level >= laneLevel
+	if limits.Trim {
+		f.leader.flags.Each(func(slot uint32, _ inflight.Flags) { p.busy[slot] = true })
+	}
 	estimate := s.far.spillableBytes
 	f.mu.Unlock()
 	defer f.locked(s.table.release)
 
 	var spillable int64
 	if s.horizon > 0 {
-		spillable = p.choose(beyond, part, limits.Most)
+		spillable = p.choose(limits)
 	}
 	if !p.isWorthwhile(spillable-estimate, limits.Least) {
 		return 0, nil
@@ -102,7 +123,7 @@ func (f *FSM) Spill(ctx context.Context, limits SpillLimits, progress Progress) 
 
 // inSteps calls do for the numbers below n, moveStep of them under the lock at a time. It ends early if the state has
 // been replaced.
-func (p *spill) inSteps(n int, do func(i int)) {
+func (p *storeWrite) inSteps(n int, do func(i int)) {
 	for first := 0; first < n; first += moveStep {
 		p.f.mu.Lock()
 		if p.f.s != p.s {
@@ -119,28 +140,52 @@ func (p *spill) inSteps(n int, do func(i int)) {
 	}
 }
 
-// choose takes timers that wake beyond an instant, up to so much memory. It returns the memory of all such timers.
-func (p *spill) choose(beyond int64, part Part, most int64) (spillable int64) {
+func (p *storeWrite) rest() { p.progress.Rest() }
+
+// choose takes the timers that nothing needs soon, and then those of a trim, up to so much memory. It returns the memory
+// of all timers that nothing needs soon.
+func (p *spill) choose(limits SpillLimits) (spillable int64) {
 	v := &p.view
+	ranks := &ranking{now: p.now, lanes: map[laneKey]*rankedLane{}}
 	var slots []uint32
 	for slot := range uint32(len(v.pages) * pageSize) {
 		if slot%pageSize == 0 {
-			p.progress.Rest()
+			p.rest()
 		}
 		r := v.at(slot)
-		if r.where == 0 || r.nextDue <= beyond || !v.maySpill(&r) || v.positionOf(&r).wake <= beyond || !part.contains(v, &r) {
+		if r.where == 0 {
 			continue
 		}
-		if v.header(&r).slack > 0 && p.hasUnwrittenTouch(slot, &r) {
-			continue // it could not leave, and would take the place of another in each spill
+		isFar := p.s.isFar(v, &r, p.level, p.now)
+		switch {
+		case !isFar && (!limits.Trim || p.busy[slot]), !v.maySpill(&r, p.level), !p.part.contains(v, &r):
+		case v.header(&r).leeway() > 0 && p.isKnownBetter(slot, &r): // it could not leave, and would take the place of another
+		case !isFar:
+			ranks.add(v, slot, &r, v.lanePlacesOf(&r))
+		default:
+			if spillable < limits.Most {
+				slots = append(slots, slot)
+			}
+			spillable += v.memoryOf(&r)
 		}
-		if spillable < most {
-			slots = append(slots, slot)
-		}
-		spillable += v.memoryOf(&r)
 	}
-	p.readChosen(slots)
+	far := len(slots)
+	p.readChosen(append(slots, p.trim(ranks, limits.Keep, limits.Most-spillable)...))
+	for i := far; i < len(p.timers); i++ {
+		p.timers[i].trimmed = true
+	}
 	return spillable
+}
+
+// isFar reports whether nothing needs a record in memory within the horizon from an instant. It needs no lock.
+func (c *stateConfig) isFar(v *view, r *record, level uint32, now int64) bool {
+	switch {
+	case level >= laneLevel && v.profiles[r.profile].parked:
+		return true
+	case r.nextDue <= now+c.horizon:
+		return false
+	}
+	return v.positionOf(r, level).wake > now+c.horizon && !v.lanePlacesOf(r).hasAlarmBy(now)
 }
 
 // readChosen reads the chosen timers. A spilled is larger than most timers, so their slice is not left to grow.
@@ -152,16 +197,17 @@ func (p *spill) readChosen(slots []uint32) {
 			p.progress.Rest()
 		}
 		r, t := p.view.at(slot), &p.timers[i]
-		t.farRecord, t.slot = p.view.farRecordOf(&r), slot
+		t.farRecord, t.slot = p.view.farRecordOf(&r, p.view.positionOf(&r, p.level)), slot
 		t.sum = t.farRecord.sum(&scratch)
 	}
 }
 
-func (p *spill) hasUnwrittenTouch(slot uint32, r *record) bool {
+// isKnownBetter reports whether the leader knows something of a timer's due time that the store would lose.
+func (p *spill) isKnownBetter(slot uint32, r *record) bool {
 	c := p.view.body(r)
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
-	return p.f.leader.hasUnwrittenTouch(slot, r, &c)
+	return p.f.leader.hasUnwrittenTouch(slot, r, &c) || p.level >= laneLevel && p.f.leader.hasOutdatedLocalTime(r, &c)
 }
 
 // isWorthwhile corrects the estimate of spillable bytes by what was found, and reports whether the spill is to go on. A
@@ -171,9 +217,12 @@ func (p *spill) isWorthwhile(correction, least int64) bool {
 	defer p.f.mu.Unlock()
 	c := &p.s.far
 	c.spillableBytes = max(0, c.spillableBytes+correction)
-	worthwhile := p.s.farStats().Reclaimable() >= least && len(p.timers)+len(c.tombstones) > 0
-	if c.timers == 0 && c.pins == 0 && (!worthwhile || len(p.timers) == 0) {
+	trims := len(p.timers) > 0 && p.timers[len(p.timers)-1].trimmed
+	worthwhile := trims || p.s.farStats().Reclaimable() >= least && len(p.timers)+len(c.tombstones) > 0
+	if p.f.s == p.s && c.timers == 0 && c.pins == 0 && (!worthwhile || len(p.timers) == 0) {
 		c.closeStore()
+		p.f.closeLanes()
+		p.f.push()
 		c.tombstones = nil
 		c.hidden = map[string]int32{}
 		c.strays = false
@@ -186,13 +235,19 @@ func (p *spill) isWorthwhile(correction, least int64) bool {
 func (p *spill) hide(ctx context.Context) error {
 	c := &p.s.far
 	p.inSteps(len(p.timers), func(i int) {
-		t := &p.timers[i]
-		c.hide(tombstone{name: t.name, at: t.at, recurs: t.recurs(), tags: t.tags(), planned: true})
+		planned := p.timers[i].tombstone()
+		planned.planned = true
+		c.hide(planned)
 	})
+	return p.awaitCheckpoints(ctx, func() { p.tombstones = c.tombstones })
+}
+
+// awaitCheckpoints waits until no snapshot is without its checkpoint. It calls look under the lock each time that it looks.
+func (p *storeWrite) awaitCheckpoints(ctx context.Context, look func()) error {
 	for {
 		p.f.mu.Lock()
-		p.tombstones = c.tombstones
-		pins, unpinned := c.pins, c.unpinned
+		look()
+		pins, unpinned := p.s.far.pins, p.s.far.unpinned
 		p.f.mu.Unlock()
 		if pins == 0 {
 			return nil
@@ -213,56 +268,16 @@ func (p *spill) write() error {
 	if err != nil {
 		return err
 	}
-	records := make([]farstore.Change, 0, len(p.tombstones)) // each timer has one
-	summaries := make([]farstore.Change, 0, len(p.tombstones))
-	var tagged, recurring []farstore.Change
-	var buffer farstore.Buffer
+	changes := newStoreChanges(len(p.tombstones), p.level, p.rest) // each timer has a tombstone
 	for i := range p.timers {
-		t := &p.timers[i]
-		key := buffer.Add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
-		records = append(records, farstore.Change{Key: key, Value: buffer.Add(t.appendValue)})
-		summary := buffer.Add(t.appendSummary)
-		summaries = append(summaries, farstore.Change{Key: buffer.Key(summaryPrefix, t.name), Value: summary})
-		if t.recurs() {
-			recurring = append(recurring, farstore.Change{Key: buffer.Key(recurringPrefix, t.name), Value: summary})
-		}
-		if i%moveStep == 0 {
-			p.progress.Rest()
+		changes.set(&p.timers[i].farRecord)
+	}
+	for i := range p.tombstones {
+		if t := &p.tombstones[i]; !t.planned {
+			changes.delete(t)
 		}
 	}
-	for i, t := range p.tombstones {
-		if i%moveStep == 0 && (!t.planned || len(tagged) > 0) {
-			p.progress.Rest()
-		}
-		tagged = appendTagChanges(tagged, &t, &buffer)
-		if t.planned {
-			continue
-		}
-		key := buffer.Add(func(b []byte) []byte { return appendRecordKey(b, t.at, t.name) })
-		records = append(records, farstore.Change{Key: key})
-		summaries = append(summaries, farstore.Change{Key: buffer.Key(summaryPrefix, t.name)})
-		if t.recurs {
-			recurring = append(recurring, farstore.Change{Key: buffer.Key(recurringPrefix, t.name)})
-		}
-	}
-	rest := func() { p.progress.Rest() }
-	runs := [][]farstore.Change{records, summaries, tagged, recurring}
-	for i, run := range runs {
-		runs[i] = farstore.Sort(run, rest)
-	}
-	return store.Write(rest, runs...)
-}
-
-// appendTagChanges sets the keys of a tombstone's tags if it is planned, and else deletes them.
-func appendTagChanges(changes []farstore.Change, t *tombstone, buffer *farstore.Buffer) []farstore.Change {
-	for tag := range t.tags.each() {
-		change := farstore.Change{Key: buffer.Add(func(b []byte) []byte { return appendTagKey(b, tag, t.name) })}
-		if t.planned {
-			change.Value = tagValue
-		}
-		changes = append(changes, change)
-	}
-	return changes
+	return changes.writeTo(store)
 }
 
 func (p *spill) openStore() (farstore.Store, error) {
@@ -293,6 +308,11 @@ func (p *spill) abandon(cause error) error {
 			c.hide(t)
 		}
 	})
+	return p.failure(cause)
+}
+
+// failure is the error for the caller of a write that has failed. Damage stops the replica.
+func (p *storeWrite) failure(cause error) error {
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
 	switch {
@@ -301,7 +321,7 @@ func (p *spill) abandon(cause error) error {
 	case errors.Is(cause, farstore.ErrDamaged):
 		return p.f.failFar(p.s, cause)
 	}
-	return fmt.Errorf("shard %d: spill far timers: %w", p.f.o.Shard, cause)
+	return fmt.Errorf("shard %d: write far timers: %w", p.f.o.Shard, cause)
 }
 
 // finish takes the timers that were written out of the table, and returns their number.
@@ -320,14 +340,15 @@ func (p *spill) finish() (moved int) {
 		t := &rest[0]
 		rest = rest[1:]
 		unchanged := p.isUnchanged(t)
-		if unchanged { // if it must stay, it is no reason for another spill
+		if unchanged && !t.trimmed { // if it must stay, it is no reason for another spill
 			c.spillableBytes = max(0, c.spillableBytes-p.view.memoryOf(&t.record))
 		}
-		if unchanged && f.mayLeave(t) {
+		if unchanged && p.mayLeave(t) {
 			f.dropFromTable(t.slot, &t.farRecord, t.sum)
+			c.enter(&dropped, p.level)
 			c.noteMove(t.name)
-			if t.recurs() {
-				c.recurringSpilled++
+			if dropped.recurs || t.lastFailure() > p.now+ClockBackMillis {
+				c.rearmableSpilled++
 			}
 			moved++
 			return
@@ -347,12 +368,28 @@ func (p *spill) isUnchanged(t *spilled) bool {
 		bytes.Equal(table.inner(r.where), p.view.inner(t.record.where))
 }
 
-// mayLeave reports whether a timer is still due far ahead and this shard's, and the leader remembers nothing about its
-// slot. Called with mu held.
-func (f *FSM) mayLeave(t *spilled) bool {
-	r := f.s.table.at(t.slot)
-	near := t.at.wake <= f.leader.nowIn(t.profile.namespace)+f.s.horizon/2
-	return !near && f.s.owns(&r) && f.leader.flags.At(t.slot) == 0 && !f.leader.needsSlot(t.slot, &r, &t.body)
+// mayLeave reports whether a timer is still this shard's, and the leader remembers nothing about it. Below laneLevel it
+// must also still be due far ahead. Called with mu held.
+func (p *spill) mayLeave(t *spilled) bool {
+	s, l := p.s, &p.f.leader
+	r := s.table.at(t.slot)
+	if !s.owns(&r) || l.flags.At(t.slot) != 0 || l.needsSlot(t.slot, &r, &t.body) {
+		return false
+	}
+	if p.level < laneLevel {
+		return t.at.wake > l.nowIn(t.profile.namespace)+s.horizon/2
+	}
+	return !l.hasOutdatedLocalTime(&r, &t.body)
+}
+
+// enter brings the cursors back to a timer that was written at a feature level, and has become visible.
+func (c *farTimers) enter(t *tombstone, level uint32) {
+	if level < laneLevel {
+		c.moveBack(c.unindexed, t.at)
+		return
+	}
+	namespace, _ := splitFarName(t.name)
+	c.enterLanes(namespace, t.lanes, t.at.accepted)
 }
 
 // compact gives back the slabs that the spill has left nearly empty.
@@ -368,20 +405,18 @@ func (p *spill) compact() {
 	}
 }
 
-// dropFromTable is the reverse of addToTable, for a timer that the store has. Called with mu held.
+// dropFromTable is the reverse of addToTable, for a timer that the store has. The caller sees to the cursors. Called with mu held.
 func (f *FSM) dropFromTable(slot uint32, c *farRecord, sum uint64) {
 	s := f.s
 	r := s.table.at(slot)
-	s.count(&r, &c.body, -1)
+	s.indexRecord(&r, &c.body, -1)
+	s.far.forgetSlot(slot)
 	s.order.remove(slot)
 	s.byKey.Remove(s.hash(c.profile.namespace, c.body.id), slot)
 	s.table.free(slot)
 	s.table.freeBlob(r.where)
 	s.table.releaseProfile(r.profile)
 	s.far.count(c, sum, 1)
-	if c.at.before(s.far.next) {
-		s.far.next = c.at
-	}
 	f.leader.timerRemoved(slot, c.key())
 	f.disarm(slot)
 }

@@ -17,9 +17,16 @@ import (
 
 // newFarLeader is the leader of a shard with a store. The clock stands at 1000, and what is due after 2000 is far.
 func newFarLeader(t *testing.T, shard uint32, epoch uint64) *fenced {
+	return newFarLeaderAt(t, shard, epoch, NewestLevel)
+}
+
+// newFarLeaderAt is newFarLeader at a feature level.
+func newFarLeaderAt(t *testing.T, shard uint32, epoch uint64, level uint32) *fenced {
 	o := withStore(Options{Shard: shard, Rules: grid{}}, 1000)
 	g := &fenced{replica: newReplica(t, o), epoch: epoch}
-	g.apply(beginAtNewestLevel(epoch, 1000))
+	first := begin(epoch, 1000)
+	first.Level = level
+	g.apply(first)
 	g.f.Lead(epoch)
 	return g
 }
@@ -46,7 +53,12 @@ func (g *fenced) spillTimers(n int) {
 
 func TestOnlyFarTimersThatNothingNeedsAreSpilled(t *testing.T) {
 	t.Parallel()
-	g := newFarLeader(t, 0, 1)
+	spillEachKind(newFarLeaderAt(t, 0, 1, farLevel), []string{"near", "frozen", "window", "deadline", "local", "back-off", "locked"})
+	spillEachKind(newFarLeader(t, 0, 1), []string{"near", "locked"})
+}
+
+// spillEachKind spills a timer of each kind, and verifies which stay in memory.
+func spillEachKind(g *fenced, want []string) {
 	add := func(id string, due int64, x *logv1.Extra) Result {
 		return g.must(OK, scheduleOf(&logv1.Schedule{Id: id, Queue: "q", DueMs: due, Extra: x}))
 	}
@@ -68,9 +80,8 @@ func TestOnlyFarTimersThatNothingNeedsAreSpilled(t *testing.T) {
 	g.spill(nil)
 	var inMemory []string
 	g.f.s.table.each(func(r *record) { inMemory = append(inMemory, string(g.f.s.table.id(r))) })
-	want := []string{"near", "frozen", "window", "deadline", "local", "back-off", "locked"}
-	if stats := g.f.Stats(); !slices.Equal(inMemory, want) || stats.Far.Timers != 2 || stats.Pending != 7 || stats.Paused != 2 {
-		t.Errorf("in memory are %v, want %v; %+v", inMemory, want, stats)
+	if stats := g.f.Stats(); !slices.Equal(inMemory, want) || stats.Far.Timers != 9-len(want) || stats.Pending != 7 || stats.Paused != 2 {
+		g.t.Errorf("in memory are %v, want %v; %+v", inMemory, want, stats)
 	}
 }
 
@@ -101,10 +112,10 @@ func TestChangesBesideASpillAreKept(t *testing.T) {
 		g.spill(at(step, func() {
 			g.must(OK, cancel("cancelled"))
 			g.must(OK, reschedule("moved", 7000))
-			g.restored().load(maxDueMillis, nil) // which checks what a crash here would leave
+			g.restored().loadAll() // which checks what a crash here would leave
 		}))
 		g.restart()
-		g.load(maxDueMillis, nil)
+		g.loadAll()
 		timers := g.f.List(ListQuery{})
 		if !slices.Equal(ids(timers), []string{"moved", "unchanged"}) || timers.Timers[0].Record.NextDue != 7000 {
 			t.Errorf("after changes at %s there are %v", step, ids(timers))
@@ -148,7 +159,7 @@ func TestListsLeaveTimersOnDisk(t *testing.T) {
 		leader.must(OK, cancel("t17"))
 		leader.must(OK, schedule("t300a", 1500))
 	}
-	plain.load(maxDueMillis, nil)
+	plain.loadAll()
 	g.looksLike(plain.replica, 5000)
 	if stats := g.f.FarStats(); stats.Timers != farStretch+99 {
 		t.Errorf("after lists, a forecast and a backup: %+v", stats)
@@ -176,7 +187,8 @@ func TestAFailedReadIsNeverNotFound(t *testing.T) {
 			return err
 		},
 		"load": func(g *fenced) error {
-			_, _, err := g.f.Load(9000, between(nil))
+			g.f.ReviewLanes(LoadLimits{All: true})
+			_, _, err := g.f.Load(between(nil))
 			return err
 		},
 		"backup": func(g *fenced) error {
@@ -301,9 +313,9 @@ func TestCalendarChangesMoveFarTimers(t *testing.T) {
 	g, h := newFarLeader(t, 0, 1), &holidays{}
 	g.f.o.Rules = h
 	g.must(OK, declared(daily(day)))
-	before := g.f.RecurringSpilled()
+	before := g.f.RearmableSpilled()
 	g.spill(nil)
-	if page := g.f.OutdatedFar("", 1000); len(page.Commands) > 0 || g.f.RecurringSpilled() == before {
+	if page := g.f.OutdatedFar("", 1000); len(page.Commands) > 0 || g.f.RearmableSpilled() == before {
 		t.Fatalf("before the calendar changes: %+v", page)
 	}
 	h.from, h.to = day, 3*day

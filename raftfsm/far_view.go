@@ -1,10 +1,6 @@
 package raftfsm
 
-import (
-	"strings"
-
-	"github.com/carillon-timers/carillon/raftfsm/farstore"
-)
+import "github.com/carillon-timers/carillon/raftfsm/farstore"
 
 // farView is the far timers as they were at one instant, to be read without the lock beside a shared view of the
 // table. Its methods are for one goroutine at a time.
@@ -20,7 +16,11 @@ type farView struct {
 	timers int
 	sum    uint64
 	queues map[queueKey]farCounts
-	next   position
+	// unindexed is the cursor of that lane. No timer wakes or is due before firstWake.
+	unindexed position
+	firstWake int64
+	// cursors are those of the other lanes, for a snapshot or a scrub only.
+	cursors map[laneKey]position
 	// counters are those of the queues, in the view of a snapshot only.
 	counters map[queueKey]*queueCounters
 	// part is what the shard owned; strays is that of farTimers.
@@ -38,7 +38,8 @@ func (f *FSM) describeFar() *farView {
 	v.tombstones = c.tombstones
 	v.timers = c.timers
 	v.sum = c.sum
-	v.next = c.next
+	v.unindexed = c.unindexed.next
+	v.firstWake = c.firstWake(f.leader.nowIn(DefaultNamespace))
 	v.strays = c.strays
 	v.queues = make(map[queueKey]farCounts, len(c.queues))
 	for key, counts := range c.queues {
@@ -79,7 +80,7 @@ func (v *farView) scan(from, below []byte, visit func(*farRecord) bool) error {
 	if v.timers == 0 {
 		return nil
 	}
-	return v.fail(scanFar(v.store, from, below, func(c *farRecord) bool { return v.hides(c.name) || visit(c) }))
+	return v.fail(scanFar(v.store, from, below, v.hides, visit))
 }
 
 // each is scan for all keys with a prefix.
@@ -113,14 +114,17 @@ func (v *farView) foundNoStrays() {
 	})
 }
 
-// scanFar is farstore.View.Scan for timers, the hidden ones too.
-func scanFar(store farstore.View, from, below []byte, visit func(*farRecord) bool) error {
+// scanFar is farstore.View.Scan for timers. It leaves out the names for which hides, which may be nil, returns true.
+func scanFar(store farstore.View, from, below []byte, hides func(name string) bool, visit func(*farRecord) bool) error {
 	var c farRecord
 	var unreadable error
 	err := store.Scan(from, below, func(key, value []byte) bool {
-		if key[0] == tagPrefix[0] {
+		switch {
+		case hides != nil && hides(nameInKey(key)):
+			return true
+		case key[0] == tagPrefix[0]:
 			unreadable = c.readTagged(store, key)
-		} else {
+		default:
 			unreadable = c.read(key, value)
 		}
 		return unreadable == nil && visit(&c)
@@ -131,25 +135,13 @@ func scanFar(store farstore.View, from, below []byte, visit func(*farRecord) boo
 	return err
 }
 
-// has is Has for a far timer.
-func (p Part) has(c *farRecord) bool { return p.Has(c.profile.namespace, c.body.id) }
-
-// add copies a far timer into a view that belongs to no table, and returns its record there.
-func (v *view) add(c *farRecord) record {
-	if len(v.slabs) == 0 {
-		v.slabs = make([][]byte, 2) // there is no slab 0
+// has is contains for a far record.
+func (p Part) has(c *farRecord) bool {
+	id := c.body.id
+	if c.profile.isDeadLetter() {
+		id, _ = c.body.death()
 	}
-	if n := len(v.profiles); n == 0 || v.profiles[n-1] != c.profile {
-		p := c.profile
-		p.namespace = strings.Clone(p.namespace)
-		p.queue = strings.Clone(p.queue)
-		p.contentType = strings.Clone(p.contentType)
-		v.profiles = append(v.profiles, p)
-	}
-	r := c.record
-	r.profile, r.where = uint32(len(v.profiles)-1), placeOf(1, len(v.slabs[1]))
-	v.slabs[1] = c.body.appendBlob(v.slabs[1], &r)
-	return r
+	return p.Has(TenantOf(c.profile.namespace), id)
 }
 
 // readerOf returns a reader whose table is a view of far timers. The code that filters and shows timers reads them
@@ -166,6 +158,7 @@ func (f *FSM) readerOf(v *view) *reader {
 	s.epoch = f.s.epoch
 	s.clock = f.s.clock
 	s.level = f.s.level
+	s.restored = f.s.restored
 	s.ownership = f.s.ownership
 	l := f.viewReader.leader
 	l.dispatchEpoch = f.leader.dispatchEpoch
@@ -185,7 +178,7 @@ func (f *FSM) newestReader(past *reader, of *state, slot uint32) (*reader, uint3
 	return past, noSlot, r
 }
 
-// farDue is dueOf for a far timer that is not paused. It is called without the lock.
+// farDue is the true due time of a far timer that is not frozen. It is called without the lock.
 func (f *FSM) farDue(c *farRecord) int64 {
 	if !c.profile.extra || decodeHeader(c.body.extra).leeway() == 0 {
 		return c.record.nextDue

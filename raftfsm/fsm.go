@@ -46,6 +46,7 @@ func (f *FSM) newState() *state {
 		maxFinished: f.o.MaxFinished,
 		maxRequests: f.o.MaxRequests,
 		lender:      f,
+		wakeLoader:  f.o.Far.WakeLoader,
 	}
 	if f.o.Far.Stores != nil && f.o.TestClock == nil {
 		config.horizon = f.o.Far.Horizon

@@ -169,38 +169,6 @@ func (f *FSM) Outdated(from uint32, now int64) (page OutdatedPage) {
 	return f.leader.outdated(from, now)
 }
 
-// OutdatedFar is Outdated for the timers in the store; the first page begins at "". A pass looks at them before it looks
-// at the table, so that it also sees a timer that is loaded meanwhile. It can miss one that is spilled meanwhile: see
-// RecurringSpilled.
-func (f *FSM) OutdatedFar(from string, now int64) (page OutdatedPage) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	st := f.readStretch([]byte(recurringPrefix+from), prefixEnd(recurringPrefix), outdatedStep)
-	defer st.close()
-	if len(st.timers) == 0 {
-		return OutdatedPage{}
-	}
-	if f.s.ownership.Closed || f.o.Rules == nil {
-		return OutdatedPage{Postponed: true}
-	}
-	l := f.readerOf(&st.view).leader
-	for _, timer := range st.timers {
-		t := target{slot: noSlot, found: true, record: timer.record}
-		if f.s.far.hidden[timer.name] == 0 && l.mayBeOutdated(&t.record) {
-			l.collectOutdated(&t, now, &page)
-		}
-	}
-	page.NextFar, page.More = st.timers[len(st.timers)-1].name+"\x00", st.more
-	return page
-}
-
-// RecurringSpilled changes whenever a recurring timer leaves the table for the store.
-func (f *FSM) RecurringSpilled() uint64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.s.far.recurringSpilled
-}
-
 // ClockWentBack reports whether the clock is far behind a time by which this replica has armed timers. It returns true
 // only once for each step back.
 func (f *FSM) ClockWentBack(now int64) bool {

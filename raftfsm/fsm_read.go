@@ -66,8 +66,8 @@ func (f *FSM) Stats() Stats {
 	defer f.mu.Unlock()
 	s := f.s
 	return Stats{
-		Pending:      s.records() - s.paused - s.far.paused - s.dead - s.sideRecords.count,
-		Paused:       s.paused + s.far.paused,
+		Pending:      s.records() - s.paused - s.dead - s.sideRecords.count,
+		Paused:       s.paused,
 		Dead:         s.dead,
 		Finished:     s.finished.Len(),
 		Requests:     s.requests.Len(),

@@ -49,6 +49,10 @@ type leader struct {
 	placed []int64
 	// recentApplies is what the leader remembers of recent applies.
 	recentApplies recentApplies
+	// localTimesChecked is the epoch in which a pass has found no outdated local time on disk. hasFoundLocalTime is about the
+	// pass that is under way (far_rearm.go).
+	localTimesChecked uint64
+	hasFoundLocalTime bool
 	// returned are deliveries that came back lately.
 	returned map[timerKey]Returned
 	// changedInOverlap has hashes of timers that an earlier leader may still dispatch (leader_inflight.go).

@@ -22,7 +22,7 @@ func (l *leader) isExcepted(r *logv1.Repeat, at int64) bool {
 // missedAt is when this leader makes a timer missed, unless a run succeeds. That is its deadline, but none counts from a
 // due time that a calendar has excluded since, or may have.
 func (l *leader) missedAt(r *record) (at int64, open bool) {
-	d, open := l.s.table.deadlineOf(r)
+	d, open := l.s.deadlineOf(r)
 	if !open || !l.s.owns(r) {
 		return 0, false
 	}

@@ -32,11 +32,11 @@ func (l *leader) describe(slots []uint32, out []DueInfo) []DueInfo {
 			Locked:     n&inflight.LockCount != 0,
 		})
 		info := &out[len(out)-1]
-		if info.OK && l.s.far.timers > 0 && l.waitsForLoader(slot, &r) {
-			info.OK = false
-		}
 		if p.extra {
 			l.describeExtra(info, &r)
+		}
+		if info.OK && l.s.far.timers > 0 {
+			l.holdForLoader(info, &r)
 		}
 		if l.o.TestClock != nil {
 			l.describeTestTime(info)
@@ -79,6 +79,7 @@ func (l *leader) dispatch(epoch uint64, now int64, refs []Ref, out []Decision) [
 		if verdict == Deliver {
 			l.flags.Set(ref.Slot, n|inflight.InFlight|inflight.Dispatched)
 			l.flags.SetDispatchedAt(ref.Slot, now)
+			l.s.far.useSlot(ref.Slot)
 		}
 		out = append(out, Decision{Record: l.s.table.deliverable(&r), Verdict: verdict})
 	}
@@ -91,6 +92,8 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	switch {
 	case p.parked || l.s.ownership.Closed || !l.s.owns(r):
 		return Refused
+	case !p.extra && l.waitsForLoader(slot, r, 0):
+		return Refused
 	case !p.extra:
 		return Deliver
 	case l.o.TestClock != nil:
@@ -100,6 +103,8 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	switch h := headerOf(r, &c); {
 	case h.Expiry != 0 && now >= h.Expiry:
 		return PastExpiry
+	case !h.Spawns && l.waitsForLoader(slot, r, h.Priority):
+		return Refused
 	case h.Recurs && (h.Spawns || r.attempt == 0 && l.hasMisfired(&c, now)):
 		return Missed
 	case h.AtMostOnce:
@@ -110,21 +115,35 @@ func (l *leader) verdict(slot uint32, r *record, now int64) Verdict {
 	return Deliver
 }
 
-// waitsForLoader reports whether a far timer of its queue may come before the timer in a slot, and has the slot armed again
-// when that is over.
-func (l *leader) waitsForLoader(slot uint32, r *record) bool {
-	c, p := &l.s.far, &l.s.table.profiles[r.profile]
-	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
-	switch {
-	case at.before(c.next), c.queues[queueKey{namespace: p.namespace, queue: p.queue}] == nil:
-		return false
-	case l.flags.At(slot)&inflight.InFlight != 0:
-		return false
-	case l.o.Now != nil && r.nextDue > l.o.Now()+holdAheadMillis:
-		return false // it is asked about again before it fires
+// holdForLoader keeps a timer that is due out of the ready list while far timers come before it. What needs no consumer
+// happens all the same: a correction, a run that becomes a timer, and the expiry.
+func (l *leader) holdForLoader(info *DueInfo, r *record) {
+	now := l.nowIn(info.Namespace)
+	isAskedAgain := l.o.Now != nil && r.nextDue > now+holdAheadMillis // before it fires
+	if isAskedAgain || info.Dispatched || info.Spawns || info.Corrects || !l.waitsForLoader(info.Slot, r, info.Priority) {
+		return
 	}
-	c.waitingSlots.Push(positioned[uint32]{at: at, item: slot})
-	return true
+	if info.Expiry == 0 {
+		info.OK = false
+	} else {
+		info.NextDue = info.Expiry
+	}
+}
+
+// waitsForLoader reports whether a far timer of its lane may come before the timer in a slot, and has the slot armed again
+// when that is over.
+func (l *leader) waitsForLoader(slot uint32, r *record, priority uint8) bool {
+	c := &l.s.far
+	if c.timers == 0 {
+		return false
+	}
+	key := laneKey{queueKey: l.s.table.profiles[r.profile].queueKey(), class: laneClass(priority)}
+	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
+	before := c.laneBefore(key, at)
+	if before != nil {
+		c.wait(before, slot, at)
+	}
+	return before != nil
 }
 
 // holdAheadMillis is how far the executor's clock may be ahead of Options.Now when it finds a timer due.

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"slices"
+	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm/internal/inflight"
@@ -296,5 +297,30 @@ func (l *leader) followCalendars(e *edit, now int64, place placer) bool {
 	default:
 		e.setDue(place(max(tick, from), max(from, e.lastInWindow())))
 	}
+	return true
+}
+
+// hasOutdatedLocalTime reports whether a timer's local time is at another instant by this leader's time-zone rules.
+func (l *leader) hasOutdatedLocalTime(r *record, c *body) bool {
+	if !l.leads() || l.o.Rules == nil || r.attempt > 0 || !c.hasField(extraLocalField) {
+		return false
+	}
+	x := c.decodedExtra()
+	isArmed := !x.Paused && kindOfExtra(x) == timerRecord
+	return isArmed && x.Local.DueMs == r.nextDue && l.o.Rules.Instant(x.Local) != r.nextDue
+}
+
+// collectLocalTime adds the command that corrects a local time, and reports whether the timer needs one.
+func (l *leader) collectLocalTime(t *target, page *OutdatedPage) bool {
+	c := l.s.table.body(&t.record)
+	if !l.hasOutdatedLocalTime(&t.record, &c) || !l.s.owns(&t.record) {
+		return false
+	}
+	page.Commands = append(page.Commands, &Command{Kind: &logv1.Command_Advance{Advance: &logv1.Advance{
+		Namespace: l.s.table.namespace(&t.record),
+		Id:        strings.Clone(c.id),
+		Revision:  l.s.table.tokenRevision(&t.record),
+		Next:      &logv1.Next{},
+	}}})
 	return true
 }

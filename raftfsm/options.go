@@ -94,6 +94,11 @@ type FarOptions struct {
 	// Failed is told that the replica must stop because its store cannot be read. It is called under the table's lock.
 	// May be nil.
 	Failed func(error)
+	// WakeLoader is told that Load has work. Offer is told of a lane with timers that are due on disk, while this replica
+	// leads: when that begins, then ever less often, and after each Demand. Both are called under the table's lock, and may
+	// be nil.
+	WakeLoader func()
+	Offer      func(Lane)
 }
 
 // Rules computes the due times of recurring timers. Only a leader asks, in Prepare and Dispatch, so replicas need not

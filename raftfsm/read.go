@@ -81,24 +81,6 @@ func (rd *reader) finishedStatus(namespace, id string, it *finishedItem) Status 
 	}
 }
 
-// letterOf is the dead letter of a timer that died in the entry of the revision; nil if it is gone.
-func (s *state) letterOf(namespace, id string, revision uint64) *Record {
-	var letter *Record
-	namespace = deadLetterNamespace(namespace)
-	s.order.from(namespace, letterKey(revision, 0), func(slot uint32) bool {
-		r := s.table.at(slot)
-		if r.revision != revision || s.table.namespace(&r) != namespace {
-			return false
-		}
-		c := s.table.body(&r)
-		if c.decodedExtra().GetDead().GetId() == id {
-			letter = s.table.build(&r)
-		}
-		return letter == nil
-	})
-	return letter
-}
-
 // statusOf is the status of a record in the table.
 func (rd *reader) statusOf(slot uint32, r *record) Status {
 	st := Status{Record: rd.s.table.build(r), State: rd.stateOf(slot, r)}
@@ -253,8 +235,11 @@ func (rd *reader) eachQueue(namespace string, visit func(queue string, timers, d
 		}
 	}
 	for key, counts := range rd.s.far.queues {
-		if key.namespace == namespace {
+		switch key.namespace {
+		case namespace:
 			visit(key.queue, counts.timers, 0)
+		case deadLetterNamespace(namespace):
+			visit(key.queue, 0, counts.timers)
 		}
 	}
 }

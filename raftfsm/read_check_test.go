@@ -109,7 +109,7 @@ func (s *state) checkFarCounters() error {
 	if s.far.store != nil {
 		store := s.far.store.View()
 		defer store.Close()
-		if err := scanFar(store, []byte(recordPrefix), prefixEnd(recordPrefix), recount); err != nil {
+		if err := scanFar(store, []byte(recordPrefix), prefixEnd(recordPrefix), nil, recount); err != nil {
 			return err
 		}
 	}

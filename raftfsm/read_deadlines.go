@@ -45,7 +45,7 @@ func (rd *reader) passedDeadlines(most int) []PassedDeadline {
 }
 
 func (rd *reader) passedDeadline(slot uint32, r *record) PassedDeadline {
-	d, _ := rd.s.table.deadlineOf(r)
+	d, _ := rd.s.deadlineOf(r)
 	status := rd.statusOf(slot, r)
 	timer := status.Record
 	p := PassedDeadline{

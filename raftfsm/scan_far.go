@@ -9,26 +9,37 @@ import (
 
 // A store may have many millions of timers, so a read asks for as few as it can. The counts of the queues often tell how
 // many fit, or that none does. The record keys are in the order of waking, and a far timer is due at its wake time or at
-// most its queue's lead later, so a range of due times is a range of keys.
+// most its queue's lead from it, so a range of due times is a range of keys.
 
-// leadOf is the largest lead of the queues of a namespace.
-func (c *farTimers) leadOf(namespace string) (lead int64) {
+// leadOf is the largest lead of the queues of a namespace. There is none if they have frozen timers.
+func (c *farTimers) leadOf(namespace string) (lead int64, ok bool) {
 	for key, counts := range c.queues {
-		if key.namespace == namespace {
-			lead = max(lead, counts.lead)
+		if key.namespace != namespace {
+			continue
 		}
+		if counts.frozen > 0 {
+			return 0, false
+		}
+		lead = max(lead, counts.lead)
 	}
-	return lead
+	return lead, true
 }
 
 // earliestWake is when the first timer with a lead can wake that is due from an instant on.
 func earliestWake(due, lead int64) int64 { return max(due, minDueMillis) - lead }
 
+// wakesBefore is an instant before which all timers with a lead wake that are due before another.
+func wakesBefore(due, lead int64) int64 {
+	return min(due, lastPosition.wake-earlyBy(lead)) + earlyBy(lead)
+}
+
 // fitting is how many of a queue's far timers fit a filter at most. If it is exact, just so many fit, unless the filter
 // has a range of due times.
 func (c farCounts) fitting(filter *logv1.Filter) (most int64, exact bool) {
-	if filter.GetFailing() || filter.GetMissed() {
-		return 0, true
+	exact = len(filter.GetLabels()) == 0 && filter.GetSearch() == ""
+	if asksHealth(filter) {
+		most, exactHealth := c.unhealthy(filter)
+		return most, exact && exactHealth || most == 0
 	}
 	if wantsState(filter, Pending) {
 		most += c.timers - c.paused
@@ -36,7 +47,6 @@ func (c farCounts) fitting(filter *logv1.Filter) (most int64, exact bool) {
 	if wantsState(filter, Paused) {
 		most += c.paused
 	}
-	exact = len(filter.GetLabels()) == 0 && filter.GetSearch() == ""
 	if filter.GetRecurring() {
 		exact = exact && (most == c.timers || c.recurring == c.timers)
 		most = min(most, c.recurring)
@@ -44,17 +54,38 @@ func (c farCounts) fitting(filter *logv1.Filter) (most int64, exact bool) {
 	return most, exact || most == 0
 }
 
+func asksHealth(filter *logv1.Filter) bool { return filter.GetFailing() || filter.GetMissed() }
+
+// unhealthy is fitting by the state, the health and the recurrence alone, for a filter that asks for health.
+func (c farCounts) unhealthy(filter *logv1.Filter) (most int64, exact bool) {
+	var failing, missed int64
+	switch {
+	case !wantsState(filter, Pending):
+		return 0, true
+	case filter.Failing && filter.Recurring:
+		failing = c.health.FailingSchedules
+	case filter.Failing:
+		failing = c.health.Failing
+	}
+	if filter.Missed {
+		missed = c.health.Missed
+	}
+	return failing + missed, missed == 0 || failing == 0 && !filter.Recurring
+}
+
 // mayFit reports whether a far timer of a namespace may fit a filter.
-func (c *farTimers) mayFit(namespace string, filter *logv1.Filter) bool {
+func (c *farTimers) mayFit(namespace string, filter *logv1.Filter, now int64) bool {
 	fits := func(counts *farCounts) bool {
 		most, _ := counts.fitting(filter)
 		return most > 0
 	}
 	switch {
-	case c.namespaces[namespace] == nil, filter.GetHasBefore() && filter.BeforeMs <= c.next.wake:
+	case c.namespaces[namespace] == nil:
 		return false
-	case filter == nil:
+	case filter == nil, kindOf(namespace) != timerRecord:
 		return true
+	case filter.HasBefore && filter.BeforeMs <= c.firstWake(now):
+		return false
 	case filter.Queue != "":
 		counts := c.queues[queueKey{namespace: namespace, queue: filter.Queue}]
 		return counts != nil && fits(counts)
@@ -86,18 +117,22 @@ type farSelection struct {
 	most  int64
 	exact bool
 	lead  int64
+	// frozen is the prefix of the tags of frozen timers, if any may fit. Their position does not tell their due time.
+	frozen string
 }
 
 // selection finds the timers of a filter in a namespace, or in all if that is empty.
 func (v *farView) selection(namespace string, filter *logv1.Filter) *farSelection {
-	s := &farSelection{from: v.next.wake, before: lastPosition.wake, summaries: summariesFor(filter), exact: true}
+	s := &farSelection{from: v.firstWake, before: lastPosition.wake, summaries: summariesFor(filter), exact: true}
 	if namespace != "" {
 		s.summaries += farName(namespace, "")
 	}
+	var unhealthy int64
 	for key, counts := range v.queues {
 		if namespace != "" && key.namespace != namespace {
 			continue
 		}
+		unhealthy += counts.health.Failing + counts.health.Missed
 		if filter.GetRecurring() {
 			s.listed += counts.recurring
 		} else {
@@ -108,13 +143,19 @@ func (v *farView) selection(namespace string, filter *logv1.Filter) *farSelectio
 			s.most += most
 			s.exact = s.exact && exact
 			s.lead = max(s.lead, counts.lead)
+			if counts.frozen > 0 && wantsState(filter, Paused) && !asksHealth(filter) {
+				s.frozen = tagRange(frozenTag, namespace)
+			}
 		}
+	}
+	if asksHealth(filter) && unhealthy*tagCost < s.listed {
+		s.summaries, s.listed = tagRange(unhealthyTag, namespace), unhealthy*tagCost
 	}
 	if filter.GetHasFrom() {
 		s.dueFrom(filter.FromMs)
 	}
 	if filter.GetHasBefore() {
-		s.before = filter.BeforeMs
+		s.dueBefore(filter.BeforeMs)
 	}
 	return s
 }
@@ -122,14 +163,38 @@ func (v *farView) selection(namespace string, filter *logv1.Filter) *farSelectio
 // dueFrom leaves out the timers that wake too early to be due from an instant on.
 func (s *farSelection) dueFrom(ms int64) { s.from = max(s.from, earliestWake(ms, s.lead)) }
 
+// dueBefore leaves out the timers that wake too late to be due before an instant.
+func (s *farSelection) dueBefore(ms int64) { s.before = min(s.before, wakesBefore(ms, s.lead)) }
+
 // recordCost is about how many summaries are read in the time of one record.
 const recordCost = 4
 
 // eachSelected visits the timers of a selection, and perhaps others, each once. Payload and headers may be missing.
+func (v *farView) eachSelected(s *farSelection, pace *stepCounter, visit func(*farRecord)) error {
+	if s.frozen == "" {
+		return v.eachInRange(s, pace, visit)
+	}
+	err := v.each(s.frozen, func(c *farRecord) bool {
+		if c.isFrozen() {
+			visit(c)
+		}
+		return pace.next()
+	})
+	if err != nil || pace.stopped {
+		return err
+	}
+	return v.eachInRange(s, pace, func(c *farRecord) {
+		if !c.isFrozen() {
+			visit(c)
+		}
+	})
+}
+
+// eachInRange is eachSelected for the timers whose position tells their due time.
 //
 // It begins with the records, in the order of waking. But those of all namespaces are mixed, and nothing tells how many a
 // range has. So once they have cost as much as the selection's summaries would, it takes the rest from those.
-func (v *farView) eachSelected(s *farSelection, pace *stepCounter, visit func(*farRecord)) error {
+func (v *farView) eachInRange(s *farSelection, pace *stepCounter, visit func(*farRecord)) error {
 	if s.most == 0 || s.from >= s.before {
 		return nil
 	}
@@ -191,7 +256,7 @@ func (v *farView) uncountStrays(namespace string, pace *stepCounter) error {
 // the instant of the selection's view.
 func (c *farTimers) narrowByLabels(s *farSelection, namespace string, filter *logv1.Filter) {
 	labels := filter.GetLabels()
-	onlyLabel := len(labels) == 1 && filter.GetSearch() == "" && !filter.GetRecurring()
+	onlyLabel := len(labels) == 1 && filter.GetSearch() == "" && !filter.GetRecurring() && !asksHealth(filter)
 	for _, pair := range labels {
 		l := labelOf(pair)
 		timers, fitting, known := c.counters.withLabel(namespace, filter, l)

@@ -333,10 +333,11 @@ func TestLongReadsOfFarTimersEnd(t *testing.T) {
 	}
 }
 
-// A job that cancels a backlog must go on when memory is short, and one that changes far timers must wait.
+// A job that cancels a backlog must go on when memory is short. One that changes far timers must wait while its copies cannot
+// be spilled.
 func TestJobOverFarTimersIsRefusedWithNewTimers(t *testing.T) {
 	t.Parallel()
-	g := newFarLeader(t, 0, 1)
+	g := newFarLeaderAt(t, 0, 1, farLevel)
 	g.spillTimers(2)
 	g.must(OK, schedule("overdue", 500))
 	for id, want := range map[string]Growth{"t0": NewTimers, "overdue": Byproducts} {

@@ -210,7 +210,7 @@ func (f *FSM) needMinutes(q *ForecastQuery, pace *stepCounter) {
 	c, end := &f.s.far, q.end()
 	useful := q.hasWhole(millisPerMinute) && !q.hasWhole(millisPerHour) && end <= f.leader.nowIn(DefaultNamespace)+maxMinutesAhead
 	exist := c.counters.minutes != nil && c.counters.minutes.before >= end
-	if f.poison != nil || !useful || exist || c.timers == 0 || c.next.wake >= end {
+	if f.poison != nil || !useful || exist || c.timers == 0 || c.firstWake(f.leader.nowIn(DefaultNamespace)) >= end {
 		f.mu.Unlock()
 		return
 	}
@@ -222,7 +222,8 @@ func (f *FSM) needMinutes(q *ForecastQuery, pace *stepCounter) {
 	defer v.close()
 
 	read := &minuteCounters{before: before, queues: map[queueKey]dueCounts{}}
-	err := v.scan(appendRecordKey(nil, v.next, ""), appendRecordKey(nil, position{wake: before}, ""), func(r *farRecord) bool {
+	first, below := appendRecordKey(nil, position{wake: v.firstWake}, ""), appendRecordKey(nil, position{wake: before}, "")
+	err := v.scan(first, below, func(r *farRecord) bool {
 		read.count(r, 1)
 		return pace.next()
 	})
@@ -281,7 +282,7 @@ func (c *forecast) readFar(pace *stepCounter) error {
 		}
 	}
 	selection := v.selection(q.Namespace, &logv1.Filter{Queue: q.Queue, States: []uint32{uint32(Pending)}})
-	selection.before = q.end()
+	selection.dueBefore(q.end())
 	if c.farCounted {
 		selection.most = shifting
 	}

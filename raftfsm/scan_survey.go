@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"iter"
+	"math"
 	"slices"
 )
 
@@ -82,7 +83,7 @@ func (s *survey) begin() {
 	onDisk := f.viewFar()
 	s.selection = onDisk.selection(s.namespace, filter)
 	f.s.far.narrowByLabels(s.selection, s.namespace, filter)
-	storeHelps := f.s.far.mayFit(s.namespace, filter) && (s.hasDueRange(onDisk) || s.selection.exact)
+	storeHelps := f.s.far.mayFit(s.namespace, filter, f.leader.nowIn(s.namespace)) && (s.hasDueRange(onDisk) || s.selection.exact)
 	if s.lookup.way == lookAtAll && !storeHelps {
 		onDisk.close()
 		return
@@ -101,7 +102,7 @@ func (s *survey) end() {
 // hasDueRange reports whether the query may leave far timers out for their due time.
 func (s *survey) hasDueRange(onDisk *farView) bool {
 	filter := s.query.Filter
-	return filter.GetHasBefore() || filter.GetHasFrom() && filter.FromMs > onDisk.next.wake
+	return filter.GetHasBefore() || filter.GetHasFrom() && filter.FromMs > onDisk.firstWake
 }
 
 // readTable considers the timers in memory that the indexes have left to it.
@@ -215,7 +216,7 @@ func (s *survey) readSelection(selection *farSelection, forPage bool) error {
 		case s.page.Count == all:
 			selection.before = selection.from
 		case forPage && s.until != nil:
-			selection.before = min(selection.before-1, s.until.Ms) + 1
+			selection.dueBefore(min(s.until.Ms, math.MaxInt64-1) + 1)
 		}
 	}
 	err := s.onDisk.eachSelected(selection, s.pace, func(c *farRecord) {

@@ -43,7 +43,7 @@ func (f *FSM) readStretch(from, below []byte, most int) *stretch {
 		st := &stretch{s: f.s, store: f.s.far.store.View()}
 		generation := st.s.far.generation
 		f.mu.Unlock()
-		err := scanFar(st.store, from, below, func(c *farRecord) bool {
+		err := scanFar(st.store, from, below, nil, func(c *farRecord) bool {
 			st.more = len(st.timers) == most
 			if !st.more {
 				c.summarize()
@@ -242,10 +242,13 @@ func (w *walk) read(start string, most int) *stretch {
 			return st
 		}
 	}
-	if !w.f.s.far.mayFit(w.namespace, w.query.Filter) {
+	if !w.f.s.far.mayFit(w.namespace, w.query.Filter, w.f.leader.nowIn(w.namespace)) {
 		return &stretch{}
 	}
-	if w.byLabel {
+	if !w.query.isOfTimers() {
+		return w.readFrom(summaryPrefix+farName(w.namespace, ""), start, most)
+	}
+	if w.byLabel || asksHealth(w.query.Filter) {
 		if st := w.readTagged(start, most); st != nil {
 			return st
 		}
@@ -260,7 +263,7 @@ func (w *walk) readFrom(keys, start string, most int) *stretch {
 	return st
 }
 
-// readTagged makes a stretch of the timers with one label of the filter; nil if the tags do not help.
+// readTagged makes a stretch of the timers with one label of the filter, or with its health; nil if the tags do not help.
 func (w *walk) readTagged(start string, most int) *stretch {
 	f, filter := w.f, w.query.Filter
 	selection := f.describeFar().selection(w.namespace, filter)
@@ -283,20 +286,20 @@ func (w *walk) readTagged(start string, most int) *stretch {
 // or it has too many. Without it, a list of a few timers would take a call for every ScanLimit summaries of the store.
 func (w *walk) readDueRange(start string) *stretch {
 	f, filter := w.f, w.query.Filter
-	if !filter.GetHasFrom() && !filter.GetHasBefore() {
+	lead, ok := f.s.far.leadOf(w.namespace)
+	if !ok || !hasRange(filter) || !w.query.isOfTimers() {
 		return nil
 	}
 	first := firstPosition
 	end := lastPosition
-	lead := f.s.far.leadOf(w.namespace)
 	if filter.HasFrom {
 		first.wake = earliestWake(filter.FromMs, lead)
 	}
 	if filter.HasBefore {
-		end.wake = max(filter.BeforeMs, first.wake)
+		end.wake = max(wakesBefore(filter.BeforeMs, lead), first.wake)
 	}
 	st := f.readStretch(appendRecordKey(nil, first, ""), appendRecordKey(nil, end, ""), w.query.ScanLimit)
-	if st.more || f.s.far.leadOf(w.namespace) > lead { // a spill may have come between
+	if leadNow, ok := f.s.far.leadOf(w.namespace); st.more || !ok || leadNow > lead { // a spill may have come between
 		st.close()
 		return nil
 	}
@@ -315,8 +318,8 @@ func (w *walk) fill() {
 	for _, shown := range slices.SortedFunc(maps.Keys(w.unfilled), inStoreOrder) { // neighbours share blocks
 		runtime.Gosched() // each may read a block from disk, and timers that are due come first
 		t := w.unfilled[shown]
-		c, err := getFarAt(w.stretch.store, t.at, t.name)
-		if err != nil {
+		var c farRecord
+		if err := c.get(w.stretch.store, t.at, t.name); err != nil {
 			w.f.locked(func() { _ = w.f.failFar(w.stretch.s, err) }) // the caller asks for Err
 			return
 		}

@@ -38,6 +38,7 @@ const (
 	kindEnd
 	kindFarQueue
 	kindTombstones
+	kindFarLane
 )
 
 // rank orders the kinds as they lie in a snapshot: those about far timers (snapshot_far.go) come behind the header.
@@ -45,10 +46,10 @@ func rank(kind byte) int {
 	switch kind {
 	case 0, kindHeader:
 		return int(kind)
-	case kindFarQueue, kindTombstones:
+	case kindFarQueue, kindTombstones, kindFarLane:
 		return int(kindHeader + kind - kindEnd)
 	}
-	return int(kindTombstones) + int(kind)
+	return int(kindFarLane) + int(kind)
 }
 
 // Snapshot is the state after one entry. It stays as it is while entries are applied.
@@ -99,7 +100,7 @@ func (f *FSM) snapshot(viewOfFar func() *farView) (*Snapshot, error) {
 		requests: s.requests.Share(),
 		far:      viewOfFar(),
 	}
-	snap.far.counters = s.far.counters.share()
+	snap.far.counters, snap.far.cursors = s.far.counters.share(), s.far.cursors()
 	h := &snap.header
 	h.Cold = snap.far.summary()
 	h.Index = s.index
@@ -113,6 +114,7 @@ func (f *FSM) snapshot(viewOfFar func() *farView) (*Snapshot, error) {
 	h.FinishedSequence = s.finished.Last()
 	h.RequestSequence = s.requests.Last()
 	h.Level = s.level
+	h.RestoredMs = s.restored
 	if s.level > 0 {
 		h.Revision, h.Ownership = s.revision, s.ownership.message()
 	}
@@ -213,7 +215,7 @@ func (s *Snapshot) write(w *framing.Writer, version uint32) error {
 	if err := w.Message(kindHeader, &s.header); err != nil {
 		return err
 	}
-	if err := s.far.write(w); err != nil {
+	if err := s.far.write(w, s.header.Level); err != nil {
 		return err
 	}
 	if err := content(w); err != nil {

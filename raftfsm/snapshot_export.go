@@ -26,6 +26,9 @@ func (s *Snapshot) Timers() uint64 {
 	return s.header.Records + s.header.Cold.GetTimers() - s.sideRecords
 }
 
+// Restored is when the shard opened after a restore, for the shard that takes over a part of it; 0 if it has not.
+func (s *Snapshot) Restored() int64 { return s.header.RestoredMs }
+
 // ReadsStore reports whether the snapshot keeps a view of the far-timer store open until Release.
 func (s *Snapshot) ReadsStore() bool { return s.header.Cold != nil }
 
@@ -116,6 +119,9 @@ func (s *Snapshot) Records() iter.Seq[*logv1.Import] {
 			}
 		}
 		err := s.far.each(recordPrefix, func(c *farRecord) bool {
+			if c.profile.isSideRecord() {
+				return true
+			}
 			order := position{wake: c.record.nextDue, accepted: c.record.accepted}
 			waiting.Push(positioned[*logv1.Record]{at: order, item: withDue(c.message(), s.f.farDue(c))})
 			putFarUpTo(c.at)
@@ -222,7 +228,9 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 	s.f.locked(func() { names = since.moved.names })
 	moved := map[string]bool{}
 	for _, name := range names {
-		if namespace, id := splitFarName(name); !moved[name] && p.Has(namespace, id) {
+		namespace, id := splitFarName(name)
+		mayBelong := kindOf(namespace) == deadLetterRecord || p.Has(TenantOf(namespace), id) // the key of a letter does not tell
+		if !moved[name] && mayBelong {
 			moved[name] = true
 			e.gone(namespace, id, 0) // its size is not at hand, and no timer waits for the shard that is being filled
 		}
@@ -245,7 +253,7 @@ func (s *Snapshot) changedTimers(e *exporter, since *Snapshot, p Part) error {
 		if err != nil || e.stopped {
 			return err
 		}
-		if c != nil {
+		if c != nil && p.has(c) {
 			put(e, &e.Records, c.message())
 		}
 	}

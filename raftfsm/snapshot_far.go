@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +21,9 @@ import (
 // ColdSummary, and these messages come next:
 //
 //	far queues  one ColdQueue each, by namespace and queue
-//	tombstones  runs of: position, 1 byte of flags, name behind its length, and with tombstoneHasTags its tags likewise
+//	tombstones  runs of: position, 1 byte of flags, name behind its length, with tombstoneHasTags its tags likewise, and
+//	            with tombstoneHasLanes the queue likewise, the class in 1 byte, and wake time and alarm as varints
+//	lanes       one ColdLane each, by namespace, queue and class
 //
 // The state hash in the trailer is that of table and store. Two replicas write equal bytes only if they have spilled alike.
 
@@ -28,6 +31,7 @@ import (
 const (
 	tombstoneRecurs = 1 << iota
 	tombstoneHasTags
+	tombstoneHasLanes
 )
 
 // SnapshotToPersist is Snapshot for one that is to be restored. No spill writes to the store until Attach or Release has
@@ -85,28 +89,34 @@ func (v *farView) summary() *logv1.ColdSummary {
 	return &logv1.ColdSummary{
 		Timers:       uint64(v.timers),
 		Sum:          v.sum,
-		NextWakeMs:   v.next.wake,
-		NextAccepted: v.next.accepted,
+		NextWakeMs:   v.unindexed.wake,
+		NextAccepted: v.unindexed.accepted,
 		Strays:       v.strays,
 		Tombstones:   uint64(len(v.tombstones)),
 	}
 }
 
-func (v *farView) write(w *framing.Writer) error {
+func (v *farView) write(w *framing.Writer, level uint32) error {
 	for _, key := range slices.SortedFunc(maps.Keys(v.queues), queueKey.compare) {
 		counts := v.queues[key]
 		err := w.Message(kindFarQueue, &logv1.ColdQueue{
-			Namespace:      key.namespace,
-			Queue:          key.queue,
-			Timers:         counts.timers,
-			Paused:         counts.paused,
-			Recurring:      counts.recurring,
-			PayloadBytes:   counts.payloadBytes,
-			AttributeBytes: counts.attributeBytes,
-			LeadMs:         counts.lead,
-			Shifting:       counts.shifting,
-			Unindexed:      counts.unindexed,
-			Counters:       v.counters[key].message(),
+			Namespace:        key.namespace,
+			Queue:            key.queue,
+			Timers:           counts.timers,
+			Paused:           counts.paused,
+			Recurring:        counts.recurring,
+			PayloadBytes:     counts.payloadBytes,
+			AttributeBytes:   counts.attributeBytes,
+			LeadMs:           counts.lead,
+			Shifting:         counts.shifting,
+			Unindexed:        counts.unindexed,
+			Counters:         v.counters[key].message(),
+			Frozen:           counts.frozen,
+			Failing:          counts.health.Failing,
+			FailingSchedules: counts.health.FailingSchedules,
+			Missed:           counts.health.Missed,
+			Cancelled:        counts.cancelled,
+			LastFailureMs:    counts.lastFailure,
 		})
 		if err != nil {
 			return err
@@ -114,13 +124,38 @@ func (v *farView) write(w *framing.Writer) error {
 	}
 	tombstones := w.NewRun(kindTombstones, maxSlab)
 	for _, t := range v.tombstones {
-		if err := tombstones.Reserve(positionBytes + 5 + len(t.name) + len(t.tags)); err != nil {
+		if level < laneLevel {
+			t.lanes = lanePlaces{}
+		}
+		if err := tombstones.Reserve(tombstoneFixedBytes + len(t.name) + len(t.tags) + len(t.lanes.queue)); err != nil {
 			return err
 		}
 		tombstones.Items = t.append(tombstones.Items)
 	}
-	return tombstones.Flush()
+	if err := tombstones.Flush(); err != nil || v.timers == 0 {
+		return err
+	}
+	return v.writeLanes(w)
 }
+
+func (v *farView) writeLanes(w *framing.Writer) error {
+	for _, key := range slices.SortedFunc(maps.Keys(v.cursors), laneKey.compare) {
+		err := w.Message(kindFarLane, &logv1.ColdLane{
+			Namespace:    key.namespace,
+			Queue:        key.queue,
+			Class:        uint32(key.class),
+			NextWakeMs:   v.cursors[key].wake,
+			NextAccepted: v.cursors[key].accepted,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tombstoneFixedBytes bounds what a tombstone takes in a snapshot beside its texts.
+const tombstoneFixedBytes = positionBytes + 8 + 2*binary.MaxVarintLen64
 
 func (t *tombstone) append(b []byte) []byte {
 	flags := byte(0)
@@ -130,9 +165,16 @@ func (t *tombstone) append(b []byte) []byte {
 	if t.tags != "" {
 		flags |= tombstoneHasTags
 	}
+	if t.lanes.queue != "" {
+		flags |= tombstoneHasLanes
+	}
 	b = wire.AppendText(append(t.at.append(b), flags), t.name)
 	if t.tags != "" {
 		b = wire.AppendText(b, string(t.tags))
+	}
+	if t.lanes.queue != "" {
+		b = append(wire.AppendText(b, t.lanes.queue), byte(t.lanes.class))
+		b = binary.AppendVarint(binary.AppendVarint(b, t.lanes.wake), t.lanes.alarm)
 	}
 	return b
 }
@@ -150,6 +192,12 @@ func eachTombstone(b []byte, visit func(tombstone)) error {
 				tags, b = wire.CutText(b)
 				t.tags = tagList(strings.Clone(tags))
 			}
+			if flags&tombstoneHasLanes != 0 {
+				t.lanes.queue, b = wire.CutText(b)
+				t.lanes.queue, t.lanes.class = strings.Clone(t.lanes.queue), laneClass(b[0])
+				t.lanes.wake, b = wire.CutVarint(b[1:])
+				t.lanes.alarm, b = wire.CutVarint(b)
+			}
 			visit(t)
 		}
 		return nil
@@ -161,23 +209,52 @@ func (d *snapshotLoader) farQueue(m *logv1.ColdQueue) error {
 	if m.Timers <= 0 || m.Namespace == "" {
 		return fmt.Errorf("queue %q of namespace %q has %d far timers: %w", m.Queue, m.Namespace, m.Timers, ErrCorrupt)
 	}
-	s := d.s
-	s.far.add(queueKey{namespace: m.Namespace, queue: m.Queue}, farCounts{
+	key, counts := queueKey{namespace: m.Namespace, queue: m.Queue}, farCounts{
 		timers:         m.Timers,
 		paused:         m.Paused,
+		frozen:         m.Frozen,
 		recurring:      m.Recurring,
 		payloadBytes:   m.PayloadBytes,
 		attributeBytes: m.AttributeBytes,
-		lead:           m.LeadMs,
+		health:         QueueHealth{Failing: m.Failing, FailingSchedules: m.FailingSchedules, Missed: m.Missed},
+		cancelled:      m.Cancelled,
 		shifting:       m.Shifting,
 		unindexed:      m.Unindexed,
-	})
-	s.payloads += m.PayloadBytes
-	usage := s.usages.entry(m.Namespace)
-	usage.timers += m.Timers
-	usage.payloadBytes += m.PayloadBytes
-	usage.attributeBytes += m.AttributeBytes
-	return s.far.counters.restore(m)
+		lead:           m.LeadMs,
+		lastFailure:    m.LastFailureMs,
+	}
+	d.s.far.add(key, counts)
+	d.s.countFarIn(key, counts)
+	return d.s.far.counters.restore(m)
+}
+
+// countFarIn is countIn for records that come with the store, but for their part of the state hash. It keeps the key.
+func (s *state) countFarIn(key queueKey, counts farCounts) {
+	s.payloads += counts.payloadBytes
+	usage := s.usages.entry(key.namespace)
+	usage.timers += counts.timers
+	usage.payloadBytes += counts.payloadBytes
+	usage.attributeBytes += counts.attributeBytes
+	s.countHealth(key, counts.health)
+	if counts.cancelled > 0 {
+		s.sideRecords.addJob(key.namespace)
+	}
+	if kindOf(key.namespace).isSideRecord() {
+		s.sideRecords.add(key.namespace, Usage{Timers: counts.timers})
+	} else {
+		s.countParked(key.namespace, int(counts.paused))
+	}
+}
+
+// farLane takes over the cursor of a lane.
+func (d *snapshotLoader) farLane(m *logv1.ColdLane) error {
+	key := laneKey{queueKey: queueKey{namespace: m.Namespace, queue: m.Queue}, class: laneClass(m.Class)}
+	if m.Namespace == "" || m.Class > uint32(spawnClass) || d.s.far.lanes[key] != nil {
+		return fmt.Errorf("lane %d of queue %q of namespace %q is invalid, or comes twice: %w", m.Class, m.Queue, m.Namespace, ErrCorrupt)
+	}
+	next := position{wake: m.NextWakeMs, accepted: m.NextAccepted}
+	d.s.far.moveBack(d.s.far.openLane(key, next), next)
+	return nil
 }
 
 // closeFar takes over the summary, once the messages that it counts have been read.
@@ -190,7 +267,7 @@ func (d *snapshotLoader) closeFar() error {
 	if m != nil {
 		c.sum = m.Sum
 		c.strays = m.Strays
-		c.next = position{wake: m.NextWakeMs, accepted: m.NextAccepted}
+		c.moveBack(c.unindexed, position{wake: m.NextWakeMs, accepted: m.NextAccepted})
 		d.s.sum += m.Sum
 	}
 	return nil
@@ -234,10 +311,9 @@ func InspectFar(snapshot io.Reader, store farstore.Store, visit func(proto.Messa
 	v := store.View()
 	defer v.Close()
 	var refused error
-	err = scanFar(v, []byte(recordPrefix), prefixEnd(recordPrefix), func(c *farRecord) bool {
-		if !hidden[c.name] {
-			refused = visit(c.message())
-		}
+	hides := func(name string) bool { return hidden[name] }
+	err = scanFar(v, []byte(recordPrefix), prefixEnd(recordPrefix), hides, func(c *farRecord) bool {
+		refused = visit(c.message())
 		return refused == nil
 	})
 	return errors.Join(err, refused)

@@ -130,6 +130,8 @@ func (d *snapshotLoader) message(kind byte, body []byte) error {
 		return d.request(m)
 	case *logv1.ColdQueue:
 		return d.farQueue(m)
+	case *logv1.ColdLane:
+		return d.farLane(m)
 	}
 	return d.close(m.(*logv1.SnapshotTrailer))
 }
@@ -148,6 +150,7 @@ func (d *snapshotLoader) open(h *logv1.SnapshotHeader) error {
 	s.clock = h.ClockMs
 	s.epochClock = h.EpochClockMs
 	s.accepted = h.Accepted
+	s.restored = h.RestoredMs
 	s.level, s.revision = h.Level, h.Revision
 	if s.level == 0 {
 		s.revision = s.index
@@ -301,6 +304,8 @@ func messageOf(kind byte) message {
 		return &logv1.Request{}
 	case kindFarQueue:
 		return &logv1.ColdQueue{}
+	case kindFarLane:
+		return &logv1.ColdLane{}
 	case kindTrailer, kindEnd:
 		return &logv1.SnapshotTrailer{}
 	}

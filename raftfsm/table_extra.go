@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
@@ -203,11 +204,16 @@ type reportingHeader struct {
 }
 
 // reportingOf reads the reportingHeader of a record; a plain timer costs no look at its blob.
-func (v *view) reportingOf(r *record) (h reportingHeader) {
+func (v *view) reportingOf(r *record) reportingHeader {
 	if !v.profiles[r.profile].extra {
-		return h
+		return reportingHeader{}
 	}
-	wire.EachField(v.body(r).extra, func(field, _ uint64, bytes []byte) {
+	c := v.body(r)
+	return c.reporting()
+}
+
+func (c *body) reporting() (h reportingHeader) {
+	wire.EachField(c.extra, func(field, _ uint64, bytes []byte) {
 		switch field {
 		case extraRepeatField:
 			h.recurs = true
@@ -222,6 +228,12 @@ func (v *view) reportingOf(r *record) (h reportingHeader) {
 		}
 	})
 	return h
+}
+
+// hasField reports whether the extra part has one of some fields.
+func (c *body) hasField(fields ...uint64) (has bool) {
+	wire.EachField(c.extra, func(field, _ uint64, _ []byte) { has = has || slices.Contains(fields, field) })
+	return has
 }
 
 func (h *reportingHeader) readReporting(field, value uint64, _ []byte) {

@@ -5,14 +5,12 @@ import (
 	"strings"
 
 	"github.com/carillon-timers/carillon/raftfsm/farstore"
-	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
-	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
-// Most timers are due far in the future, and need not be in memory until then. Such a timer is spillable. A spill
-// (far_spill.go) moves it to a store on disk, where it is a far timer. It comes back when it is nearly due (far_load.go) or
-// when a call changes it (far_fetch.go). Where a timer lies is a replica's own business, like its slot: no result, count or
-// hash depends on it, and moving it needs no log entry.
+// Most timers are due far in the future, or wait behind many others, and need not be in memory until their turn. A spill
+// (far_spill.go) moves such a timer to a store on disk, where it is a far timer. It comes back when its turn is near
+// (far_load.go) or when a call changes it (far_fetch.go). The same goes for dead letters and undo copies. Where a timer lies
+// is a replica's own business, like its slot: no result, count or hash depends on it, and moving it needs no log entry.
 //
 // The state is the table, over tombstones, over the store. A tombstone hides whatever the store has under a timer's
 // name, so a timer comes back without a write. Only a spill writes to the store, and it also deletes what is hidden.
@@ -21,7 +19,8 @@ import (
 //
 //  1. If a timer is in the table, the store has nothing under its name, or a tombstone hides that.
 //  2. A write to the store changes hidden keys only. So the state is the same before and after the write.
-//  3. No visible record of the store lies before farTimers.next, and no timer of its queue is dispatched from there on.
+//  3. No visible record of the shard lies before the cursor of its lane, and no timer of that lane is dispatched from there
+//     on (table_far_lanes.go).
 //  4. A read of the store that fails stops the replica. It is never taken for "not found".
 
 // farLevel is the feature level from which a snapshot may have far timers.
@@ -34,16 +33,29 @@ type farTimers struct {
 	// generation counts the writes to the store. What was read without the lock is good while it stays the same.
 	generation uint64
 
-	// timers, paused and sum are about the visible records, and so are namespaces, queues and counters.
-	timers, paused int
+	// timers and sum are about the visible records, and so are namespaces, queues and counters. copies are the undo copies
+	// among them.
+	timers, copies int
 	sum            uint64
 	namespaces     map[string]*int
 	queues         map[queueKey]*farCounts
 	counters       farCounters
 	// strays is true if some visible records may belong to another shard since a split.
 	strays bool
-	// next is at or before the first visible record.
-	next position
+
+	// lanes may have some without a visible record, until the loader has looked. unindexed is set before sharing.
+	lanes     map[laneKey]*lane
+	unindexed *lane
+	// heads and waiters have the slots that belong to the head of a lane, and those that wait for one.
+	heads   map[uint32]headTimer
+	waiters map[uint32]*waiter
+	// The loader goes by plan. It serves the hungry lanes in turn, and then looks at the cursors or counts of chores.
+	plan       loadPlan
+	hungry     []hungryLane
+	chores     []*lane
+	wakeLoader func()
+	// soonest is when the first timer must be in memory of a lane that has no backlog.
+	soonest int64
 
 	// tombstones are appended to and cut at the front, so views share them. giveBack drops only those that no view has
 	// seen. hidden counts them by name.
@@ -51,15 +63,13 @@ type farTimers struct {
 	hidden     map[string]int32
 	// absent has names that the store is known not to have.
 	absent recentNames
-	// key is the buffer of mayHave.
+	// key is a buffer.
 	key []byte
-	// waitingSlots are the slots that wait for the loader.
-	waitingSlots minheap.Heap[positioned[uint32]]
 
 	// spillableBytes estimates the memory of the timers that could be spilled; each spill corrects it.
 	spillableBytes int64
-	// recurringSpilled counts the recurring timers that were spilled.
-	recurringSpilled uint64
+	// rearmableSpilled counts the spilled timers that a pass for outdated ones must not miss.
+	rearmableSpilled uint64
 	// pins counts the snapshots that wait for their checkpoint; unpinned is closed when the last has it.
 	pins     int
 	unpinned chan struct{}
@@ -67,9 +77,14 @@ type farTimers struct {
 	moveLogs []*moveLog
 }
 
-func newFarTimers() farTimers {
+func newFarTimers(wakeLoader func()) farTimers {
 	return farTimers{
-		next:       lastPosition,
+		lanes:      map[laneKey]*lane{},
+		unindexed:  newLane(laneKey{}, lastPosition),
+		heads:      map[uint32]headTimer{},
+		waiters:    map[uint32]*waiter{},
+		wakeLoader: wakeLoader,
+		soonest:    lastPosition.wake,
 		namespaces: map[string]*int{},
 		queues:     map[queueKey]*farCounts{},
 		hidden:     map[string]int32{},
@@ -84,13 +99,16 @@ func (c *farTimers) closeStore() {
 	}
 }
 
-// farCounts are about the far timers of one queue.
+// farCounts are about the far timers of one queue. paused counts all parked records.
 type farCounts struct {
-	timers, paused, recurring, payloadBytes, attributeBytes int64
+	timers, paused, frozen, recurring, payloadBytes, attributeBytes int64
+	health                                                          QueueHealth
+	// cancelled counts the undo copies of cancelled timers.
+	cancelled int64
 	// shifting and unindexed count the timers that shift, and those with too many labels (table_far_record.go).
 	shifting, unindexed int64
-	// lead is the largest farRecord.lead since the queue last had no far timer.
-	lead int64
+	// lead and lastFailure are the largest of farRecord since the queue last had no far timer.
+	lead, lastFailure int64
 }
 
 // counts is what a timer adds to the counts of its queue or, with a sign of -1, takes away.
@@ -103,6 +121,14 @@ func (c *farRecord) counts(sign int64) farCounts {
 	}
 	if c.profile.parked {
 		counts.paused = sign
+	} else {
+		counts.health, counts.lastFailure = healthOf(&c.record, &c.body, sign), c.lastFailure()
+	}
+	if c.isFrozen() {
+		counts.frozen = sign
+	}
+	if c.profile.isSideRecord() && c.body.isCopyOfCancelled() {
+		counts.cancelled = sign
 	}
 	if c.recurs() {
 		counts.recurring = sign
@@ -119,12 +145,16 @@ func (c *farRecord) counts(sign int64) farCounts {
 func (c *farCounts) add(more farCounts) {
 	c.timers += more.timers
 	c.paused += more.paused
+	c.frozen += more.frozen
 	c.recurring += more.recurring
+	c.health = c.health.plus(more.health)
+	c.cancelled += more.cancelled
 	c.shifting += more.shifting
 	c.unindexed += more.unindexed
 	c.payloadBytes += more.payloadBytes
 	c.attributeBytes += more.attributeBytes
 	c.lead = max(c.lead, more.lead)
+	c.lastFailure = max(c.lastFailure, more.lastFailure)
 }
 
 // tombstone hides a name, and says which keys the store may have for it.
@@ -133,10 +163,22 @@ type tombstone struct {
 	at     position
 	tags   tagList
 	recurs bool
+	lanes  lanePlaces
 	// planned is true if the keys are those which the spill under way is about to write.
 	planned bool
 	// revision and sum are those of the hidden timer, if it was brought in. They tell whether it has changed since.
 	revision, sum uint64
+}
+
+// tombstone is the tombstone of a record. It keeps the record's name and queue, which must not belong to the store.
+func (c *farRecord) tombstone() tombstone {
+	return tombstone{name: c.name, at: c.at, tags: c.tags(), recurs: c.recurs(), lanes: c.lanePlaces()}
+}
+
+// hides reports whether the record of a lane's entry is hidden.
+func (c *farTimers) hides(e *laneEntry) bool {
+	c.key = append(append(append(c.key[:0], e.lane.namespace...), 0), e.id...)
+	return c.hidden[string(c.key)] > 0
 }
 
 func (c *farTimers) hide(t tombstone) {
@@ -168,6 +210,7 @@ func (c *farTimers) dropFirstTombstone() tombstone {
 func (c *farTimers) count(r *farRecord, sum uint64, sign int64) {
 	c.add(r.queue(), r.counts(sign))
 	c.counters.count(r, sign)
+	c.countInLanes(r, sign)
 	c.sum += uint64(sign) * sum
 }
 
@@ -184,7 +227,9 @@ func (c *farTimers) add(key queueKey, more farCounts) {
 	}
 	counts.add(more)
 	c.timers += int(more.timers)
-	c.paused += int(more.paused)
+	if kindOf(key.namespace) == undoCopyRecord {
+		c.copies += int(more.timers)
+	}
 	if counts.timers != 0 {
 		return
 	}
@@ -221,52 +266,65 @@ func (c *farTimers) forgetMove(name string) {
 // records counts the records of table and store.
 func (s *state) records() int { return s.table.count() + s.far.timers }
 
-// maySpill reports whether nothing needs a record in memory but its own due time. The others are counted in an index
-// that has no place in the store: dead letters, side records, timers that fail or have a deadline, notices that wait for
-// each other, and timers with a window, which are placed by counting each other. A frozen timer stays too: its due time
-// moves with the clock, so it has no place in the order of the store.
-func (v *view) maySpill(r *record) bool {
+// maySpill reports whether the store of a feature level can take a record. The side records that stay are small, and have
+// limits of their own. Below laneLevel, the store takes only timers to which nothing has happened yet.
+func (v *view) maySpill(r *record, level uint32) bool {
 	p := &v.profiles[r.profile]
-	if r.attempt > 0 || !p.isTimer() {
+	switch {
+	case level >= laneLevel:
+		return !p.isSideRecord() || p.kind() == undoCopyRecord
+	case r.attempt > 0 || !p.isTimer():
 		return false
-	}
-	if !p.extra {
+	case !p.extra:
 		return true
 	}
-	h := v.reportingOf(r)
-	may := !h.failing(r) && !h.missed && h.succeedWithin == 0
-	wire.EachField(v.body(r).extra, func(field, _ uint64, _ []byte) {
-		may = may && field != extraWindowField && field != extraFollowsField && field != extraFrozenField
-	})
-	return may
+	c := v.body(r)
+	h := c.reporting()
+	return !h.failing(r) && !h.missed && h.succeedWithin == 0 && !c.hasField(extraWindowField, extraFollowsField, extraFrozenField)
 }
 
 // memoryOf is about what a record takes of memory.
 func (v *view) memoryOf(r *record) int64 { return int64(len(v.inner(r.where))) + timerOverhead }
 
-// countSpillable keeps the estimate of what could be spilled. It drifts upwards, since a spillable timer that comes
-// near is not counted out.
+// countSpillable keeps the estimate of what could be spilled without trimming. It drifts upwards, since a spillable timer
+// that comes near is not counted out.
 func (s *state) countSpillable(r *record, sign int64) {
-	if c := &s.far; s.horizon > 0 && r.nextDue-s.clock > s.horizon && s.table.maySpill(r) {
+	isFar := r.nextDue-s.clock > s.horizon || s.level >= laneLevel && s.table.profiles[r.profile].parked
+	if c := &s.far; s.horizon > 0 && isFar && s.table.maySpill(r, s.level) {
 		c.spillableBytes = max(0, c.spillableBytes+sign*s.table.memoryOf(r))
 	}
+}
+
+func (s *state) needsIndex() bool {
+	return s.level >= laneLevel && s.far.timers > 0 && s.far.unindexed.next != lastPosition
 }
 
 func (s *state) farStats() FarStats {
 	c := &s.far
 	stats := FarStats{
-		Timers:         c.timers,
+		Timers:         c.timers - c.copies,
+		UndoCopies:     c.copies,
 		SpillableBytes: c.spillableBytes,
 		Tombstones:     len(c.tombstones),
 		TableBytes:     s.table.heap.used - s.table.heap.dead,
+		HeldBytes:      s.heldBytes(),
+		NextWake:       c.nextWake(),
+		NeedsIndex:     s.needsIndex(),
+		Stalled:        c.plan.stalled,
 	}
 	if c.store != nil {
 		stats.DiskBytes = c.store.DiskBytes()
 	}
-	if c.timers > 0 {
-		stats.NextWake = c.next.wake
-	}
 	return stats
+}
+
+// heldBytes is FarStats.HeldBytes.
+func (s *state) heldBytes() int64 {
+	if s.level < laneLevel || s.horizon == 0 {
+		return 0
+	}
+	table := s.table.heap.used - s.table.heap.dead + int64(s.table.count())*(timerOverhead+heldOverhead)
+	return max(0, table-s.sideRecords.pinnedBytes) + int64(len(s.far.tombstones))*tombstoneBytes
 }
 
 // recentNames is a set that forgets: it has at least the last recentNamesKept names, and at most twice as many.
@@ -312,6 +370,10 @@ type lender interface {
 	faultIn(namespace, id string) bool
 	// giveBack ends a loan.
 	giveBack(since loan)
+	// scanLocked visits the summaries that the visible keys with a prefix stand for, until visit returns false.
+	scanLocked(prefix string, visit func(*farRecord) bool)
+	// firstOfLane moves the cursor of a lane to its first visible record, and returns the ID; false if there is none.
+	firstOfLane(l *lane) (id string, ok bool)
 }
 
 // borrow begins a loan.

@@ -4,23 +4,21 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"iter"
 	"math"
 	"math/bits"
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/carillon-timers/carillon/raftfsm/farstore"
 	"github.com/carillon-timers/carillon/raftfsm/internal/wire"
 )
 
-// The store has two keys for each timer, one for each of its tags, and one more if it recurs:
+// The store has two keys for each timer, one for each of its tags and lanes, and one more if it recurs:
 //
-//	d position name   the record    for the loader, a forecast and a backup
+//	d position name   the record    for a forecast, a list by time and a backup
 //	i name            its summary   to find a timer by its ID, and for lists
-//	l tag name        a zero byte   to find timers by label
+//	l tag name        a zero byte   to find timers by label or by state
+//	q lane position   its weight    for the loader (table_far_lanes.go)
 //	r name            its summary   for the pass that re-arms recurring timers
 //
 // A name is the namespace, a zero byte and the ID. A position is two numbers of 8 bytes that sort as bytes. A value is
@@ -35,6 +33,7 @@ const (
 	recordPrefix    = "d"
 	summaryPrefix   = "i"
 	tagPrefix       = "l"
+	lanePrefix      = "q"
 	recurringPrefix = "r"
 
 	positionBytes = 16
@@ -42,7 +41,7 @@ const (
 
 // position is the place of a timer in the order in which timers must be in memory.
 type position struct {
-	// wake is when the timer leaves the wheel: its due time, or earlier if it may need a correction or expires.
+	// wake is the timer's due time, or earlier if it may turn out to be due earlier.
 	wake     int64
 	accepted uint64
 }
@@ -57,6 +56,10 @@ func (p position) before(q position) bool {
 	return p.wake < q.wake || p.wake == q.wake && p.accepted < q.accepted
 }
 
+func (p position) compare(q position) int {
+	return cmp.Or(cmp.Compare(p.wake, q.wake), cmp.Compare(p.accepted, q.accepted))
+}
+
 func (p position) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(p.wake)^1<<63), p.accepted)
 }
@@ -65,18 +68,28 @@ func positionFrom(b []byte) position {
 	return position{wake: int64(binary.BigEndian.Uint64(b) ^ 1<<63), accepted: binary.BigEndian.Uint64(b[8:])}
 }
 
-// positionOf is the position of a record.
-func (v *view) positionOf(r *record) position {
+// wakeOf is when a timer leaves the wheel: at its due time, or earlier if it may need a correction or expires.
+func (v *view) wakeOf(r *record) int64 {
 	h := v.header(r)
 	wake := r.nextDue - h.leeway()
-	return position{wake: min(wake, cmp.Or(h.Expiry, wake)), accepted: r.accepted}
+	return min(wake, cmp.Or(h.Expiry, wake))
+}
+
+// positionOf is the position that a record gets in the store at a feature level. From laneLevel on an expiry has a key of
+// its own, and the leader corrects the local times on disk (leader_rearm.go).
+func (v *view) positionOf(r *record, level uint32) position {
+	if level < laneLevel {
+		return position{wake: v.wakeOf(r), accepted: r.accepted}
+	}
+	return position{wake: r.nextDue - v.header(r).touchLeeway(), accepted: r.accepted}
 }
 
 func farName(namespace, id string) string { return namespace + "\x00" + id }
 
+// splitFarName is the reverse of farName. The namespace of a dead letter begins with a zero byte.
 func splitFarName(name string) (namespace, id string) {
-	namespace, id, _ = strings.Cut(name, "\x00")
-	return namespace, id
+	end := 1 + strings.IndexByte(name[1:], 0)
+	return name[:end], name[end+1:]
 }
 
 func appendRecordKey(b []byte, at position, name string) []byte {
@@ -102,19 +115,38 @@ type farRecord struct {
 	omitted int
 }
 
-// farRecordOf takes a record of the table.
-func (v *view) farRecordOf(r *record) farRecord {
-	c := farRecord{at: v.positionOf(r), profile: v.profiles[r.profile], record: *r, body: v.body(r)}
+// farRecordOf takes a record of the table that has a position in the store.
+func (v *view) farRecordOf(r *record, at position) farRecord {
+	c := farRecord{at: at, profile: v.profiles[r.profile], record: *r, body: v.body(r)}
 	c.name = farName(c.profile.namespace, c.body.id)
 	return c
 }
+
+// weight is about the memory that the timer takes in the table once it is due.
+func (c *farRecord) weight() int64 { return int64(c.size()) + heldOverhead }
 
 // size is about the bytes of the whole timer, also if this is its summary.
 func (c *farRecord) size() int {
 	return timerOverhead + len(c.name) + int(c.body.contentBytes()) + len(c.body.extra) + c.omitted
 }
 
-func (c *farRecord) recurs() bool { return c.profile.extra && decodeHeader(c.body.extra).Recurs }
+func (c *farRecord) recurs() bool { return c.profile.isTimer() && c.body.hasField(extraRepeatField) }
+
+func (c *farRecord) isFrozen() bool {
+	return c.profile.parked && c.profile.isTimer() && c.body.hasField(extraFrozenField)
+}
+
+// lastFailure is when the last attempt failed; 0 if the timer has had none.
+func (c *farRecord) lastFailure() int64 {
+	if c.record.attempt == 0 {
+		return 0
+	}
+	failures := c.body.decodedExtra().GetFailures()
+	if len(failures) == 0 {
+		return 0
+	}
+	return failures[len(failures)-1].AtMs
+}
 
 func (c *farRecord) key() timerKey { return timerKey{namespace: c.profile.namespace, id: c.body.id} }
 
@@ -164,11 +196,7 @@ func (c *body) appendBlob(b []byte, r *record) []byte {
 
 // read reads the key and the value of a record or a summary.
 func (c *farRecord) read(key, value []byte) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("read the value of key %q: %v: %w", key, p, farstore.ErrDamaged)
-		}
-	}()
+	defer recoverAsDamage(key, &err)
 	c.name = nameInKey(key)
 	lead, b := wire.CutVarint(value)
 	omitted, b := wire.CutUvarint(b)
@@ -195,14 +223,23 @@ func (c *farRecord) read(key, value []byte) (err error) {
 	return nil
 }
 
+// recoverAsDamage is deferred. It makes an error of the panic in which the reading of a key or its value ends.
+func recoverAsDamage(key []byte, err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("read the value of key %q: %v: %w", key, p, farstore.ErrDamaged)
+	}
+}
+
+// nameInKey is the name in any key but that of a lane. A key that is too short has none.
 func nameInKey(key []byte) string {
+	start := 1
 	switch key[0] {
 	case recordPrefix[0]:
-		return wire.AsText(key[1+positionBytes:])
+		start += positionBytes
 	case tagPrefix[0]:
-		return wire.AsText(key[1+tagBytes:])
+		start += tagBytes
 	}
-	return wire.AsText(key[1:])
+	return wire.AsText(key[min(start, len(key)):])
 }
 
 // readCopy is read for a key and a value that the caller does not own.
@@ -231,21 +268,21 @@ func getFar(store farstore.View, name string) (*farRecord, error) {
 	if summary == nil {
 		return nil, err
 	}
-	return getFarAt(store, summary.at, name)
+	c := new(farRecord)
+	return c, c.get(store, summary.at, name)
 }
 
-// getFarAt reads the timer of a summary.
-func getFarAt(store farstore.View, at position, name string) (*farRecord, error) {
+// get reads a timer that another of its keys has named.
+func (c *farRecord) get(store farstore.View, at position, name string) error {
 	key := appendRecordKey(nil, at, name)
 	value, err := store.Get(key)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if value == nil {
-		return nil, fmt.Errorf("timer %q has a summary and no record: %w", name, farstore.ErrDamaged)
+		return fmt.Errorf("timer %q is in an index and has no record: %w", name, farstore.ErrDamaged)
 	}
-	c := new(farRecord)
-	return c, c.read(key, value)
+	return c.read(key, value)
 }
 
 // sum is the timer's part of the state hash. scratch is a buffer.
@@ -256,10 +293,19 @@ func (c *farRecord) sum(scratch *[]byte) uint64 {
 // lead is how long after its wake time a timer can be due.
 func (c *farRecord) lead() int64 {
 	lead := c.record.nextDue - c.at.wake
-	if c.profile.extra && decodeHeader(c.body.extra).local {
-		lead += zoneShiftMillis // new rules may also put a local time off
+	if c.body.hasField(extraLocalField) {
+		lead += zoneShiftMillis // new rules may put a local time off
 	}
 	return lead
+}
+
+// earlyBy is how long before its wake time a timer can be due, among some whose largest lead is given. Only a local time
+// can, and its lead is at least as large.
+func earlyBy(lead int64) int64 {
+	if lead < zoneShiftMillis {
+		return 0
+	}
+	return zoneShiftMillis
 }
 
 // positioned is an item of a heap in the order of positions.
@@ -270,107 +316,20 @@ type positioned[T any] struct {
 
 func (p positioned[T]) Less(other positioned[T]) bool { return p.at.before(other.at) }
 
-// The store finds timers by their tags. A tag is the hash of a label, or shiftingTag. Its keys are sorted by name
-// like the summaries, for which they stand. Two labels may have one tag, so a reader checks what it finds.
-
-const (
-	tagBytes = 8
-	// shiftingTag marks the timers that no counter by time can have.
-	shiftingTag = 0
-	// maxTaggedLabels bounds the keys of one timer, which could have thousands of labels. The labels of a timer with more
-	// get no tags, so its namespace is read without them.
-	maxTaggedLabels = 32
-
-	// tagCost is about how many summaries are scanned in the time that it takes to find one by its tag.
-	tagCost = 4
-	// uncountedLabelTimers is a guess for a label without a counter: its key has many values, so most are rare.
-	uncountedLabelTimers = 64
-)
-
-// tagValue is the value of each key of a tag. It is not empty, so that farstore.Sort tells it from a deletion.
-var tagValue = []byte{0}
-
-func (l label) tag() uint64 { return xxhash.Sum64(l) }
-
-// tagRange is the prefix of the keys of a tag in a namespace, or in all if that is empty.
-func tagRange(tag uint64, namespace string) string {
-	prefix := string(binary.BigEndian.AppendUint64([]byte(tagPrefix), tag))
-	if namespace == "" {
-		return prefix
+// add copies a far timer into a view that belongs to no table, and returns its record there.
+func (v *view) add(c *farRecord) record {
+	if len(v.slabs) == 0 {
+		v.slabs = make([][]byte, 2) // there is no slab 0
 	}
-	return prefix + farName(namespace, "")
-}
-
-// shifts reports whether the timer is armed and only the leader knows its true due time (read.go).
-func (c *farRecord) shifts() bool {
-	return c.at.wake != c.record.nextDue && !c.profile.parked && decodeHeader(c.body.extra).leeway() > 0
-}
-
-func (c *farRecord) hasTooManyLabels() bool {
-	if len(c.body.labels) == 0 {
-		return false
+	if n := len(v.profiles); n == 0 || v.profiles[n-1] != c.profile {
+		p := c.profile
+		p.namespace = strings.Clone(p.namespace)
+		p.queue = strings.Clone(p.queue)
+		p.contentType = strings.Clone(p.contentType)
+		v.profiles = append(v.profiles, p)
 	}
-	count, _ := wire.CutUvarint(c.body.labels)
-	return count > maxTaggedLabels
-}
-
-// tagList is tags of tagBytes each, in order and without repeats.
-type tagList string
-
-func (c *farRecord) tags() tagList {
-	shifts := c.shifts()
-	if !shifts && len(c.body.labels) == 0 {
-		return ""
-	}
-	tags := make([]uint64, 0, maxTaggedLabels+1)
-	if shifts {
-		tags = append(tags, shiftingTag)
-	}
-	if !c.hasTooManyLabels() {
-		for l := range c.body.eachLabel() {
-			tags = append(tags, l.tag())
-		}
-	}
-	slices.Sort(tags)
-	list := make([]byte, 0, (maxTaggedLabels+1)*tagBytes)
-	for _, tag := range slices.Compact(tags) {
-		list = binary.BigEndian.AppendUint64(list, tag)
-	}
-	return tagList(list)
-}
-
-// each yields the tags as they are in a key.
-func (t tagList) each() iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for rest := string(t); len(rest) >= tagBytes && yield(rest[:tagBytes]); {
-			rest = rest[tagBytes:]
-		}
-	}
-}
-
-func appendTagKey(b []byte, tag, name string) []byte {
-	return append(append(append(b, tagPrefix...), tag...), name...)
-}
-
-// readTagged reads the summary that the key of a tag stands for.
-func (c *farRecord) readTagged(store farstore.View, key []byte) error {
-	summaryKey := append([]byte(summaryPrefix), nameInKey(key)...)
-	value, err := store.Get(summaryKey)
-	if err != nil {
-		return err
-	}
-	if value == nil {
-		return fmt.Errorf("timer %q has a tag and no summary: %w", nameInKey(key), farstore.ErrDamaged)
-	}
-	return c.read(summaryKey, value)
-}
-
-// tagsAllLabels reports whether no far timer of a namespace has too many labels.
-func (c *farTimers) tagsAllLabels(namespace string) bool {
-	for key, counts := range c.queues {
-		if key.namespace == namespace && counts.unindexed > 0 {
-			return false
-		}
-	}
-	return true
+	r := c.record
+	r.profile, r.where = uint32(len(v.profiles)-1), placeOf(1, len(v.slabs[1]))
+	v.slabs[1] = c.body.appendBlob(v.slabs[1], &r)
+	return r
 }

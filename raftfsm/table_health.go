@@ -6,53 +6,79 @@ import (
 	"github.com/carillon-timers/carillon/wheel/minheap"
 )
 
-// The table counts the timers that are failing or missed by their queue, and knows whose deadline is next. Both follow
-// from the records, so no snapshot has them. A plain timer that has not failed is in neither.
+// The state counts the timers that are failing or missed by their queue, and knows whose deadline is next in the table. Both
+// follow from the records. A plain timer that has not failed is in neither.
 
 // deadline is when a timer becomes missed, and the instant from which that counts.
 type deadline struct{ since, at int64 }
 
-// deadlineOf is the deadline of a timer, if it has one that is open. It counts from the oldest due time that no success
+// deadlineIn is the deadline of a timer, if it has one that is open. It counts from the oldest due time that no success
 // has followed, but not from before the timer could have been delivered. The runs of a recurring timer share its deadline.
-func (v *view) deadlineOf(r *record) (d deadline, open bool) {
-	h := v.reportingOf(r)
-	if h.succeedWithin == 0 || h.missed || h.isRun || v.profiles[r.profile].parked && !h.standsIn {
+func deadlineIn(p *profile, c *body) (d deadline, open bool) {
+	h := c.reporting()
+	if h.succeedWithin == 0 || h.missed || h.isRun || p.parked && !h.standsIn {
 		return deadline{}, false
 	}
-	c := v.body(r)
 	since := max(cmp.Or(h.awaited, c.due), c.created, h.resumed, h.lastSuccess)
 	return deadline{since: since, at: since + h.succeedWithin}, true
 }
 
-// countHealth counts a timer that is not parked in or, if n is -1, out.
-func (s *state) countHealth(p *profile, r *record, n int64) {
-	h := s.table.reportingOf(r)
-	if h.succeedWithin > 0 {
-		s.indexDeadline(p.namespace, r, n)
+// storedDeadline is deadlineIn for a record of a view. The true deadline is no earlier.
+func (v *view) storedDeadline(r *record) (d deadline, open bool) {
+	p := &v.profiles[r.profile]
+	if !p.extra {
+		return deadline{}, false
 	}
-	if !h.failing(r) && !h.missed {
-		return
-	}
-	key := queueKey{namespace: p.namespace, queue: p.queue}
-	counts := s.unhealthy[key]
-	if h.failing(r) {
-		counts.Failing += n
-	}
-	if h.failing(r) && h.recurs {
-		counts.FailingSchedules += n
-	}
-	if h.missed {
-		counts.Missed += n
-	}
-	if counts == (QueueHealth{}) {
-		delete(s.unhealthy, key)
-		return
-	}
-	s.unhealthy[key] = counts
+	c := v.body(r)
+	return deadlineIn(p, &c)
 }
 
-func (s *state) indexDeadline(namespace string, r *record, n int64) {
-	d, open := s.table.deadlineOf(r)
+// deadlineOf is the true deadline of a record of the table: none counts from before a restore has ended.
+func (s *state) deadlineOf(r *record) (d deadline, open bool) {
+	d, open = s.table.storedDeadline(r)
+	if late := s.restored - d.since; open && late > 0 {
+		d = deadline{since: d.since + late, at: d.at + late}
+	}
+	return d, open
+}
+
+// healthOf is what n timers like this one, which is not parked, add to the health of their queue.
+func healthOf(r *record, c *body, n int64) (health QueueHealth) {
+	h := c.reporting()
+	if h.failing(r) {
+		health.Failing = n
+	}
+	if h.failing(r) && h.recurs {
+		health.FailingSchedules = n
+	}
+	if h.missed {
+		health.Missed = n
+	}
+	return health
+}
+
+func (h QueueHealth) plus(more QueueHealth) QueueHealth {
+	return QueueHealth{
+		Failing:          h.Failing + more.Failing,
+		FailingSchedules: h.FailingSchedules + more.FailingSchedules,
+		Missed:           h.Missed + more.Missed,
+	}
+}
+
+// countHealth adds to the health of a queue.
+func (s *state) countHealth(key queueKey, more QueueHealth) {
+	if more == (QueueHealth{}) {
+		return
+	}
+	if sum := s.unhealthy[key].plus(more); sum != (QueueHealth{}) {
+		s.unhealthy[key] = sum
+	} else {
+		delete(s.unhealthy, key)
+	}
+}
+
+func (s *state) indexDeadline(namespace string, r *record, n int) {
+	d, open := s.table.storedDeadline(r)
 	if !open {
 		return
 	}

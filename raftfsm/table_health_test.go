@@ -13,7 +13,7 @@ func (s *state) checkHealth() error {
 		if r.where == 0 {
 			continue
 		}
-		if d, isOpen := s.table.deadlineOf(&r); isOpen {
+		if d, isOpen := s.table.storedDeadline(&r); isOpen {
 			open++
 			h := s.deadlines[TenantOf(s.table.namespace(&r))]
 			if h == nil || h.Items()[h.places[slot]] != (deadlineItem{at: d.at, slot: slot}) {
@@ -40,6 +40,11 @@ func (s *state) checkHealth() error {
 		}
 		if len(x.GetHealth().GetRuns()) > int(x.GetReporting().GetKeepRuns()) {
 			return fmt.Errorf("%s has more runs than it keeps: %v", timer.ID, x)
+		}
+	}
+	for key, counts := range s.far.queues {
+		if counts.health != (QueueHealth{}) {
+			unhealthy[key] = unhealthy[key].plus(counts.health)
 		}
 	}
 	for _, h := range s.deadlines {

@@ -12,19 +12,23 @@ import (
 // A side record is dropped when its next due time has come (table_kind.go has the kinds). The most frequent is the
 // receipt: it says how a timer ended, for as long as the timer's Retention wants.
 
-// sideRecords knows which side record goes next. It follows from the table, so no snapshot has it.
+// sideRecords counts the side records, and knows which goes next. Of all their kinds only undo copies may be in the store.
 type sideRecords struct {
 	of    map[string]*sideRecordHeap // by stored namespace
 	count int
+	// pinnedBytes is the memory of those that cannot be spilled.
+	pinnedBytes int64
 	// jobs are the stored namespaces that have copies of cancelled timers, by tenant (cmd_undo.go).
 	jobs map[string]map[string]bool
 	// notBefore is no later than when the next one goes.
 	notBefore int64
 }
 
-// sideRecordHeap has the side records of a namespace, the next to go first. It also has items of some that have gone.
+// sideRecordHeap has the side records of a namespace that are in the table, the next to go first. It also has items of
+// some that have gone. Usage counts those in the store too, but for their bytes.
 type sideRecordHeap struct {
 	minheap.Heap[sideRecordItem]
+	inTable int
 	Usage
 }
 
@@ -43,56 +47,109 @@ func (s *state) hasGone(item sideRecordItem) bool {
 }
 
 // countSideRecord counts a side record in or, if n is -1, out.
-func (s *state) countSideRecord(namespace string, r *record, n int) {
-	all := &s.sideRecords
+func (s *state) countSideRecord(namespace string, c *body, n int) {
+	more, cancelled := Usage{Timers: int64(n)}, false
+	if kindOf(namespace) == undoCopyRecord {
+		cancelled = !s.sideRecords.jobs[TenantOf(namespace)][namespace] && c.isCopyOfCancelled()
+	} else {
+		more.Bytes = int64(n * (len(c.id) + len(c.extra)))
+		s.sideRecords.pinnedBytes += more.Bytes + int64(n*(2*timerOverhead+heldOverhead))
+	}
+	if cancelled {
+		s.sideRecords.addJob(namespace)
+	}
+	s.sideRecords.add(namespace, more)
+}
+
+func (c *body) isCopyOfCancelled() bool { return c.decodedExtra().GetBefore().GetCancelled() }
+
+// add adds to the usage of a namespace.
+func (all *sideRecords) add(namespace string, more Usage) {
 	h := all.of[namespace]
 	if h == nil {
 		h = &sideRecordHeap{}
-		if all.of == nil {
-			all.of, all.jobs = map[string]*sideRecordHeap{}, map[string]map[string]bool{}
-		}
 		all.of[namespace] = h
 	}
-	c := s.table.body(r)
-	tenant := TenantOf(namespace)
-	if kindOf(namespace) == undoCopyRecord && !all.jobs[tenant][namespace] && c.decodedExtra().GetBefore().GetCancelled() {
-		if all.jobs[tenant] == nil {
-			all.jobs[tenant] = map[string]bool{}
-		}
-		all.jobs[tenant][namespace] = true
+	all.count, h.Usage = all.count+int(more.Timers), h.Plus(more)
+	if h.Timers > 0 {
+		return
 	}
-	all.count, h.Usage = all.count+n, h.Plus(Usage{int64(n), int64(n * (len(c.id) + len(c.extra)))})
+	tenant := TenantOf(namespace)
+	delete(all.of, namespace)
+	delete(all.jobs[tenant], namespace)
+	if len(all.jobs[tenant]) == 0 {
+		delete(all.jobs, tenant)
+	}
+}
+
+func (all *sideRecords) addJob(namespace string) {
+	tenant := TenantOf(namespace)
+	if all.jobs[tenant] == nil {
+		all.jobs[tenant] = map[string]bool{}
+	}
+	all.jobs[tenant][namespace] = true
+}
+
+// indexSideRecord follows a side record into the table or, if n is -1, out of it. It has been counted.
+func (s *state) indexSideRecord(namespace string, r *record, n int) {
+	all := &s.sideRecords
+	h := all.of[namespace]
+	if h == nil { // it was the last
+		return
+	}
+	h.inTable += n
 	switch {
 	case n > 0:
 		h.Push(sideRecordItem{r.nextDue, r.accepted, s.table.slotOf(r)})
 		all.notBefore = min(all.notBefore, r.nextDue)
-	case h.Timers == 0:
-		delete(all.of, namespace)
-		delete(all.jobs[tenant], namespace)
-		if len(all.jobs[tenant]) == 0 {
-			delete(all.jobs, tenant)
-		}
-	case int64(h.Len()) > 2*h.Timers: // an ID that is used again and again leaves an item each time
+	case h.Len() > 2*h.inTable: // an ID that is used again and again leaves an item each time
 		h.DeleteFunc(s.hasGone)
 	}
 }
 
+// maxDroppedPayloads is where the dropping of undo copies ends, in bytes: a replica that has them on disk reads them under
+// the lock.
+const maxDroppedPayloads = 1 << 20
+
 // dropSideRecords drops up to so many side records of a namespace, in their order, for as long as goes returns true. It
-// returns how many, and the end of the next.
+// returns how many, and an instant that is not after the end of the next.
 func (s *state) dropSideRecords(namespace string, most int, goes func(kept Usage, end int64) bool) (dropped int, next int64) {
-	for h := s.sideRecords.of[namespace]; h != nil && h.Timers > 0; {
-		first := h.Min()
-		if s.hasGone(first) {
+	payloads := s.payloads
+	for h := s.sideRecords.of[namespace]; h != nil && h.Timers > 0; dropped++ {
+		for h.Len() > 0 && s.hasGone(h.Min()) {
 			h.Pop()
-			continue
 		}
-		if dropped == most || !goes(h.Usage, first.end) {
-			return dropped, first.end
+		first := lastPosition
+		if h.Len() > 0 {
+			first = position{wake: h.Min().end, accepted: h.Min().accepted}
 		}
-		_, id := s.table.key(first.slot)
-		t := s.find(namespace, wire.AsText(id))
-		s.remove(&t)
-		dropped++
+		far := s.far.lanes[sideRecordLane(namespace)]
+		mayBeFar := far != nil && far.next.before(first)
+		next = first.wake
+		if mayBeFar {
+			next = far.next.wake
+		}
+		if dropped == most || s.level >= laneLevel && payloads-s.payloads >= maxDroppedPayloads || !goes(h.Usage, next) {
+			return dropped, next
+		}
+		id, isFar := "", false
+		if mayBeFar {
+			id, isFar = s.lender.firstOfLane(far)
+			isFar = isFar && far.next.before(first)
+		}
+		switch {
+		case isFar:
+			next = far.next.wake
+		case h.Len() == 0: // the store has failed, and the replica stops
+			return dropped, next
+		default:
+			_, inTable := s.table.key(h.Min().slot)
+			id, next = wire.AsText(inTable), first.wake
+		}
+		if !goes(h.Usage, next) {
+			return dropped, next
+		}
+		s.dropSideRecord(namespace, id)
 	}
 	return dropped, math.MaxInt64
 }

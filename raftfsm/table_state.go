@@ -34,6 +34,8 @@ type state struct {
 	testClock int64
 	// accepted is the last place in the order of acceptance.
 	accepted uint64
+	// restored is when the shard opened after a restore; 0 if it has not. No deadline counts from before.
+	restored int64
 	// runLetters are the keys of the dead letters of each recurring timer, the oldest first.
 	runLetters map[runSeries][]string
 	// payloads is the sum of the payload bytes, sum that of the hashes of all records, finished timers and requests.
@@ -43,7 +45,7 @@ type state struct {
 	paused, dead int
 	usages       usages
 	sideRecords  sideRecords
-	// letters finds the dead letters of a timer ID (table_lookups.go).
+	// letters finds the dead letters of a timer ID (table_letters.go).
 	letters hashindex.Lists
 	// unhealthy has the queues with failing or missed timers, deadlines those of each namespace (table_health.go).
 	unhealthy map[queueKey]QueueHealth
@@ -60,8 +62,7 @@ type state struct {
 	cleanModulus uint32
 
 	table table
-	// far is about the timers that are not in the table. payloads, sum and usages count them too, all other
-	// counts and indexes do not.
+	// far is about the timers that are not in the table. The counts above include them, and the indexes do not.
 	far farTimers
 	// finished has the timers that finished lately (finishedItem), requests the writes with a request ID (requestItem).
 	finished, requests recent.List
@@ -85,15 +86,18 @@ type stateConfig struct {
 	// horizon is that of FarOptions; 0 if nothing is ever spilled.
 	horizon int64
 	lender  lender
+	// wakeLoader is that of FarOptions.
+	wakeLoader func()
 }
 
 func newState(config stateConfig) *state {
 	s := &state{
 		stateConfig: config,
-		far:         newFarTimers(),
+		far:         newFarTimers(config.wakeLoader),
 		finished:    recent.NewList(config.maxFinished),
 		requests:    recent.NewList(config.maxRequests),
 		seed:        maphash.MakeSeed(),
+		sideRecords: sideRecords{of: map[string]*sideRecordHeap{}, jobs: map[string]map[string]bool{}},
 		unhealthy:   map[queueKey]QueueHealth{},
 		deadlines:   map[string]*deadlineHeap{},
 	}
@@ -123,7 +127,7 @@ func (live *liveState) arm(slot uint32, r *record) {
 	case live.onTestClock:
 		op.When = 0 // Describe says when
 	case p.extra:
-		op.When = wheel.Tick(live.s.table.positionOf(r).wake)
+		op.When = wheel.Tick(live.s.table.wakeOf(r))
 	}
 	live.ops = append(live.ops, op)
 }
@@ -268,13 +272,36 @@ func (s *state) countIn(r *record, c *body) {
 	s.payloads += int64(len(c.payload))
 	s.usages.add(s.table.namespace(r), 1, c)
 	s.count(r, c, 1)
+	s.indexRecord(r, c, 1)
 	s.countSpillable(r, 1)
 }
 
-// count counts a timer by what its profile says, and keeps the indexes of readers. There is nothing to do for most.
+// count counts a record of the table by its state. There is nothing to do for most.
 func (s *state) count(r *record, c *body, n int) {
-	if p := &s.table.profiles[r.profile]; p.extra || r.attempt > 0 || s.load != nil {
-		s.countRare(p, r, n)
+	switch p := &s.table.profiles[r.profile]; {
+	case !p.extra && r.attempt == 0:
+	case !p.parked:
+		s.countHealth(p.queueKey(), healthOf(r, c, int64(n)))
+	case p.isSideRecord():
+		s.countSideRecord(p.namespace, c, n)
+	default:
+		s.countParked(p.namespace, n)
+	}
+}
+
+func (s *state) countParked(namespace string, n int) {
+	if kindOf(namespace) == deadLetterRecord {
+		s.dead += n
+	} else {
+		s.paused += n
+	}
+}
+
+// indexRecord puts a record that comes into the table into the indexes, or takes one out. Most are in none.
+func (s *state) indexRecord(r *record, c *body, n int) {
+	p := &s.table.profiles[r.profile]
+	if s.load != nil && !p.parked {
+		s.load.Add(r.nextDue, n)
 	}
 	if len(c.labels) > 0 {
 		s.indexLabels(r, c, n)
@@ -282,24 +309,15 @@ func (s *state) count(r *record, c *body, n int) {
 	if s.due != nil {
 		s.indexDue(r, n)
 	}
-}
-
-func (s *state) countRare(p *profile, r *record, n int) {
+	if !p.extra {
+		return
+	}
+	s.indexDeadline(TenantOf(p.namespace), r, n)
 	switch {
-	case !p.parked:
-		if s.load != nil {
-			s.load.Add(r.nextDue, n)
-		}
-		s.countHealth(p, r, int64(n))
 	case p.isDeadLetter():
-		s.dead += n
-		s.countRunLetter(p.namespace, r, n)
 		s.indexLetter(r, n)
 	case p.isSideRecord():
-		s.countSideRecord(p.namespace, r, n)
-		s.indexDeadline(TenantOf(p.namespace), r, int64(n)) // only a stand-in has one
-	default:
-		s.paused += n
+		s.indexSideRecord(p.namespace, r, n)
 	}
 }
 
@@ -320,6 +338,8 @@ func (s *state) discard(where place) {
 	r.read(s.table.inner(where))
 	c := s.table.body(&r)
 	s.count(&r, &c, -1)
+	s.indexRecord(&r, &c, -1)
+	s.far.useSlot(s.table.slotOf(&r))
 	s.countSpillable(&r, -1)
 	s.sum -= s.recordSum(&r, &c)
 	s.payloads -= int64(len(c.payload))
@@ -402,11 +422,14 @@ func (s *state) epochSum(r *EpochStart) uint64 {
 
 // digest is the hash of the whole state. At level 0 it is that of versions without levels.
 func (s *state) digest() uint64 {
-	var buffer [96]byte
+	var buffer [104]byte
 	b := wire.AppendNumbers(buffer[:0], s.sum, s.index, s.epoch, uint64(s.clock), uint64(s.epochClock), s.accepted,
 		s.finished.Last(), s.requests.Last(), uint64(s.records()), uint64(s.finished.Len()))
 	if s.level > 0 {
 		b = wire.AppendNumbers(b, uint64(s.level), s.revision)
+	}
+	if s.restored != 0 {
+		b = wire.AppendNumbers(b, uint64(s.restored))
 	}
 	if m := s.ownership.message(); m != nil {
 		owns, _ := m.MarshalVT() // numbers cannot fail

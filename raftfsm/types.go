@@ -160,20 +160,45 @@ type QueueHealth struct{ Failing, FailingSchedules, Missed int64 }
 
 // FarStats is about the timers that are on disk, or could be.
 type FarStats struct {
-	// Timers are in the store; they count among the pending and the paused ones. DiskBytes is the size of the store.
-	Timers    int
-	DiskBytes int64
-	// SpillableBytes is about the memory of the timers that a spill would move. Tombstones are those that it would drop.
+	// Timers are in the store, dead letters too. UndoCopies are there beside them. DiskBytes is the size of the store.
+	Timers, UndoCopies int
+	DiskBytes          int64
+	// SpillableBytes is about the memory of the timers that a spill would move without trimming. Tombstones are those that
+	// it would drop.
 	SpillableBytes int64
 	Tombstones     int
 	// TableBytes is the size of all timers in memory.
 	TableBytes int64
-	// NextWake is when the first far timer must be in memory, Unix milliseconds; 0 if there is none.
+	// HeldBytes is about the memory of all that a spill may take if it trims. It is 0 at a feature level where none does.
+	HeldBytes int64
+	// NextWake is when the next far timer that has credit must be in memory, Unix milliseconds; 0 if there is none.
 	NextWake int64
+	// NeedsIndex is true while the store has timers of an earlier feature level that wait for FSM.Index.
+	NeedsIndex bool
+	// Stalled is true if such timers are due, and there is no memory for them.
+	Stalled bool
+}
+
+// HasRecords reports whether anything is in the store.
+func (c FarStats) HasRecords() bool { return c.Timers+c.UndoCopies > 0 }
+
+// LoadLimits say what the loader may bring into memory.
+type LoadLimits struct {
+	// It loads timers that wake before Until. Both are Unix milliseconds.
+	Now, Until int64
+	// Credit is how much memory the timers may take that it has loaded, and that are not dispatched yet.
+	Credit int64
+	// Full is true if the node has no memory for anything beyond the credit.
+	Full bool
+	// All brings everything back, whatever the other fields say.
+	All bool
 }
 
 // What a timer takes of memory beside its blob (slot, indexes and wheel), and what a tombstone takes, about.
-const timerOverhead, tombstoneBytes = 48, 160
+const timerOverhead, tombstoneBytes = 48, 200
+
+// heldOverhead is about what a timer takes more once it is due, in the executor or as a waiter.
+const heldOverhead = 160
 
 // Reclaimable is about the memory that a spill would free.
 func (c FarStats) Reclaimable() int64 { return c.SpillableBytes + int64(c.Tombstones)*tombstoneBytes }

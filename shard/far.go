@@ -15,7 +15,12 @@ func (s *Shard) farOptions() raftfsm.FarOptions {
 	if s.d.Mover == nil {
 		return raftfsm.FarOptions{}
 	}
-	return raftfsm.FarOptions{Stores: s.d.FarStores, Horizon: s.d.Mover.Horizon().Milliseconds(), Failed: s.failFar}
+	return raftfsm.FarOptions{
+		Stores:     s.d.FarStores,
+		Horizon:    s.d.Mover.Horizon().Milliseconds(),
+		Failed:     s.failFar,
+		WakeLoader: s.d.Mover.WakeLoader,
+	}
 }
 
 // failFar stops a replica that cannot read its far timers. Its snapshots share the files of the store, so after damage

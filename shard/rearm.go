@@ -13,7 +13,7 @@ import (
 // Rearm looks through the timers once and re-arms what is outdated. It returns how many timers that were, and whether
 // none is left over. Only the leader does it (*NotLeaderError).
 func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err error) {
-	epoch, spilled := s.Epoch(), s.fsm.RecurringSpilled()
+	epoch, spilled := s.Epoch(), s.fsm.RearmableSpilled()
 	complete = true
 	var cmds []*raftfsm.Command
 	for page := range s.outdatedPages {
@@ -41,7 +41,7 @@ func (s *Shard) Rearm(ctx context.Context) (rearmed int, complete bool, err erro
 		}
 		cmds = nil
 	}
-	return rearmed, complete && s.fsm.RecurringSpilled() == spilled, nil
+	return rearmed, complete && s.fsm.RearmableSpilled() == spilled, nil
 }
 
 // outdatedPages gives the pages of one pass: those of the timers on disk, then those of the timers in memory.

@@ -15,28 +15,10 @@ func (m *Member) FlushTombstones(ctx context.Context) error {
 	err := context.Canceled // unless the replica is present
 	m.whilePresent(ctx, func(ctx context.Context) {
 		pacer := pace.New(ctx, pace.Config{IsBehind: m.mover.spillsAreBehind})
-		_, err = m.table.Spill(ctx, raftfsm.SpillLimits{}, progress{Pacer: pacer, log: m.log})
+		err = m.alone(ctx, func() error {
+			_, err := m.table.Spill(ctx, raftfsm.SpillLimits{}, progress{Pacer: pacer, log: m.log})
+			return err
+		})
 	})
 	return err
-}
-
-// serialTable is a Table whose spills wait for each other, since those of FlushTombstones come from another goroutine.
-type serialTable struct {
-	Table
-	// spilling is full during a spill.
-	spilling chan struct{}
-}
-
-func newSerialTable(table Table) serialTable {
-	return serialTable{Table: table, spilling: make(chan struct{}, 1)}
-}
-
-func (t serialTable) Spill(ctx context.Context, limits raftfsm.SpillLimits, progress raftfsm.Progress) (int, error) {
-	select {
-	case t.spilling <- struct{}{}:
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
-	defer func() { <-t.spilling }()
-	return t.Table.Spill(ctx, limits, progress)
 }

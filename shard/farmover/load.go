@@ -2,7 +2,6 @@ package farmover
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -10,42 +9,77 @@ import (
 	"github.com/carillon-timers/carillon/shard/pace"
 )
 
-// justInTime is how far ahead timers are loaded while memory is nearly gone.
-const justInTime = time.Second
+// The timers that the loader has brought in, and that are not dispatched yet, may take creditEighths of the TimerBudget.
+// With what a trim keeps that is less than the budget, so spills and loads do not undo each other's work.
+const creditEighths = 3
 
-// loadOnce loads some timers of each replica that has any within half the horizon, so that none waits for another's herd.
-//
-// While memory is nearly gone, a replica loads only what is about to fire, and only in the place of timers that have left
-// its table since. So queues with workers go on, until the timers of a queue without one have taken all the places.
-func (mv *Mover) loadOnce(ctx context.Context, pacer *pace.Pacer) (hasMore bool) {
-	now, hasMemory, stalled := mv.d.Now(), mv.d.MayLoad(), false
-	until := now.Add(mv.c.Horizon / 2).UnixMilli()
-	switch {
-	case !hasMemory:
-		until = now.Add(justInTime).UnixMilli()
-	case mv.c.Budget == Off:
-		until = math.MaxInt64
-	}
-	for _, m := range mv.all() {
-		if hasMemory {
-			m.tableLimit = noLimit
-		} else if stats := m.table.FarStats(); m.isFull(stats) {
-			stalled = stalled || stats.NextWake < now.Add(-justInTime).UnixMilli()
-			continue
+// runLoader loads until the context ends. It reviews the lanes at each tick, and in between when it is asked to.
+func (mv *Mover) runLoader(ctx context.Context) {
+	// One pacer serves all rounds, since the rounds of a herd follow each other at once.
+	pacer := pace.New(ctx, pace.Config{IsBehind: mv.loaderIsBehind})
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			mv.reviewLanes()
+		case <-mv.reviewWanted:
+			mv.reviewLanes()
+		case <-mv.loadWanted:
+		case <-ctx.Done():
+			return
 		}
-		m.whilePresent(ctx, func(context.Context) {
-			// An error has stopped the replica, which logs it.
-			loaded, memberHasMore, _ := m.table.Load(until, progress{Pacer: pacer, log: m.log})
-			mv.loaded.Add(uint64(loaded))
-			hasMore = hasMore || memberHasMore
-			if loaded > 0 {
-				pacer.Rest()
-			}
-		})
+		if mv.loadOnce(ctx, pacer) {
+			signal(mv.loadWanted)
+		}
+	}
+}
+
+// WakeLoader is for raftfsm.FarOptions. It does not wait.
+func (mv *Mover) WakeLoader() { signal(mv.loadWanted) }
+
+func signal(wanted chan struct{}) {
+	select {
+	case wanted <- struct{}{}:
+	default:
+	}
+}
+
+// reviewLanes tells each replica what it may load.
+func (mv *Mover) reviewLanes() {
+	now, members, hasMemory := mv.d.Now(), mv.all(), mv.d.MayLoad()
+	limits := raftfsm.LoadLimits{
+		Now:    now.UnixMilli(),
+		Until:  now.Add(mv.c.Horizon / 2).UnixMilli(),
+		Credit: mv.timerBudget() / 8 * creditEighths / int64(max(len(members), 1)),
+		Full:   !hasMemory || mv.holdsTooMuch(),
+		All:    hasMemory && mv.c.Budget == Off,
+	}
+	stalled := false
+	for _, m := range members {
+		m.table.ReviewLanes(limits)
+		stalled = stalled || m.table.FarStats().Stalled
 	}
 	mv.noteStall(stalled)
 	if mv.c.Budget == Off {
 		mv.noteReturn()
+	}
+}
+
+// loadOnce does one step on each replica, so that none waits for another's herd.
+func (mv *Mover) loadOnce(ctx context.Context, pacer *pace.Pacer) (hasMore bool) {
+	for _, m := range mv.all() {
+		if !m.enter() {
+			continue
+		}
+		// An error has stopped the replica, which logs it.
+		loaded, memberHasMore, _ := m.table.Load(progress{Pacer: pacer, log: m.log})
+		m.inUse.Done()
+		mv.loaded.Add(uint64(loaded))
+		if memberHasMore {
+			hasMore = true
+			pacer.Rest()
+		}
 	}
 	return hasMore
 }
@@ -76,22 +110,11 @@ func (mv *Mover) noteReturn() {
 	if r.logged == loaded || now.Sub(r.loadedAt) < calmTime {
 		return
 	}
-	if slices.ContainsFunc(mv.all(), func(m *Member) bool { return m.table.FarStats().Timers > 0 }) {
+	if slices.ContainsFunc(mv.all(), func(m *Member) bool { return m.table.FarStats().HasRecords() }) {
 		return
 	}
 	mv.d.Logger.Info("all far timers are back in memory", "timers", loaded-r.logged)
 	r.logged = loaded
-}
-
-// noLimit is the tableLimit of a replica while there is memory.
-const noLimit = -1
-
-// isFull reports whether a replica has far timers, and more in memory than when the shortage began.
-func (m *Member) isFull(stats raftfsm.FarStats) bool {
-	if m.tableLimit == noLimit {
-		m.tableLimit = stats.TableBytes
-	}
-	return stats.Timers > 0 && stats.TableBytes > m.tableLimit
 }
 
 func (mv *Mover) noteStall(stalled bool) {

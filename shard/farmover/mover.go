@@ -1,8 +1,8 @@
 // Package farmover decides when the far timers of a node move between memory and disk. raftfsm does the moving.
 //
-// All replicas of a node share one budget of memory for spillable timers. While they are within it nothing is spilled
-// and no store is opened. Beyond it the replica that has most is spilled, one at a time, which bounds the memory and
-// the processor time that spills take.
+// All replicas of a node share two budgets of memory: one for the timers that nothing needs soon, and a larger one for all
+// timers. While they are within both nothing is spilled and no store is opened. Beyond either the replica that has most is
+// spilled, one at a time, which bounds the memory and the processor time that spills take.
 //
 // Spills and loads are paced (shard/pace), unless they are behind.
 //
@@ -11,6 +11,7 @@
 package farmover
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -35,6 +36,9 @@ const (
 type Config struct {
 	// Budget is how many bytes of spillable timers the node keeps in memory, or Off. Default 128 MiB.
 	Budget int64
+	// TimerBudget is how many bytes of all timers the node keeps in memory, unless Budget is Off. Beyond it the tails of the
+	// longest queues are spilled, whenever they are due. 0 means the default, 1 GiB.
+	TimerBudget int64
 	// Horizon says which timers are spillable: those that are due later than this. They are loaded at half of it.
 	// Default 1 h.
 	Horizon time.Duration
@@ -44,7 +48,7 @@ type Config struct {
 
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
-	return Config{Budget: 128 << 20, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
+	return Config{Budget: 128 << 20, TimerBudget: 1 << 30, Horizon: time.Hour, ScrubEvery: 24 * time.Hour}
 }
 
 // Deps are what a Mover needs of its node.
@@ -53,8 +57,9 @@ type Deps struct {
 	Now, Monotonic func() time.Time
 	// Logger is the default logger if nil.
 	Logger *slog.Logger
-	// MayLoad is false while memory is nearly gone: timers then fire late, which is better than a node that dies. May be
-	// nil.
+	// MemoryIsLow is true while the node refuses new timers for its memory, and the budgets shrink. May be nil.
+	MemoryIsLow func() bool
+	// MayLoad is false while memory is nearly gone: nothing is then loaded beyond the credit of the lanes. May be nil.
 	MayLoad func() bool
 }
 
@@ -62,7 +67,9 @@ type Deps struct {
 type Table interface {
 	FarStats() raftfsm.FarStats
 	Spill(context.Context, raftfsm.SpillLimits, raftfsm.Progress) (int, error)
-	Load(until int64, progress raftfsm.Progress) (loaded int, hasMore bool, err error)
+	Index(context.Context, raftfsm.Progress) error
+	ReviewLanes(raftfsm.LoadLimits)
+	Load(raftfsm.Progress) (loaded int, hasMore bool, err error)
 	Scrub(pace func(bytes int) bool) error
 }
 
@@ -78,9 +85,10 @@ type Stats struct {
 
 // Mover moves the far timers of a node's replicas.
 type Mover struct {
-	// c and d are set before sharing.
-	c Config
-	d Deps
+	// These are set before sharing. The loader has work, or should review the lanes, while its channel is full.
+	c                        Config
+	d                        Deps
+	loadWanted, reviewWanted chan struct{}
 
 	spilled, loaded, scrubs, failures, damaged atomic.Uint64
 	loadStalled                                atomic.Bool
@@ -103,7 +111,11 @@ func New(c Config, d Deps) *Mover {
 	if d.MayLoad == nil {
 		d.MayLoad = func() bool { return true }
 	}
-	return &Mover{c: c, d: d}
+	if d.MemoryIsLow == nil {
+		d.MemoryIsLow = func() bool { return !d.MayLoad() }
+	}
+	c.TimerBudget = cmp.Or(c.TimerBudget, DefaultConfig().TimerBudget)
+	return &Mover{c: c, d: d, loadWanted: make(chan struct{}, 1), reviewWanted: make(chan struct{}, 1)}
 }
 
 // Horizon is that of the Config.
@@ -128,11 +140,7 @@ const tick = 250 * time.Millisecond
 func (mv *Mover) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { repeat(ctx, tick, mv.spillOnce) })
-	loops.Go(func() {
-		// One pacer serves all rounds, since the rounds of a herd follow each other at once.
-		pacer := pace.New(ctx, pace.Config{IsBehind: mv.loaderIsBehind})
-		repeat(ctx, tick, func(ctx context.Context) bool { return mv.loadOnce(ctx, pacer) })
-	})
+	loops.Go(func() { mv.runLoader(ctx) })
 	loops.Go(func() { repeat(ctx, MinScrubEvery, mv.scrubOnce) })
 	loops.Wait()
 }
@@ -160,6 +168,8 @@ type Member struct {
 	table           Table
 	requestSnapshot func()
 	log             *slog.Logger
+	// writing is full during a write to the store, since no two may run at once.
+	writing chan struct{}
 	// present ends when the replica leaves; inUse counts the work on it that is under way.
 	present context.Context
 	leave   context.CancelFunc
@@ -174,15 +184,12 @@ type Member struct {
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
 	spills  spillSchedule
 	scrubAt time.Time
-	// tableLimit is the size of the table when memory ran short. Touched by the goroutine that loads.
-	tableLimit int64
 }
 
 // Add has the timers of a replica moved until Leave. requestSnapshot must not wait.
 func (mv *Mover) Add(shard uint32, table Table, requestSnapshot func()) *Member {
-	m := &Member{mover: mv, requestSnapshot: requestSnapshot, log: mv.d.Logger.With("shard", shard)}
-	m.table = newSerialTable(table)
-	m.tableLimit = noLimit
+	m := &Member{mover: mv, table: table, requestSnapshot: requestSnapshot, log: mv.d.Logger.With("shard", shard)}
+	m.writing = make(chan struct{}, 1)
 	m.present, m.leave = context.WithCancel(context.Background())
 	mv.mu.Lock()
 	defer mv.mu.Unlock()
@@ -201,6 +208,7 @@ func (m *Member) Restored() {
 	m.restored.Store(true)
 	m.onDisk.Store(true)
 	m.damaged.Store(false)
+	signal(m.mover.reviewWanted)
 }
 
 // HasTimersOnDisk takes no lock. It may be wrong about the timers of the spill that is under way.
@@ -224,15 +232,20 @@ func (m *Member) Leave() {
 	m.inUse.Wait()
 }
 
+// enter counts work on the replica into inUse, unless the replica has left.
+func (m *Member) enter() bool {
+	m.mover.mu.Lock()
+	defer m.mover.mu.Unlock()
+	if m.present.Err() != nil {
+		return false
+	}
+	m.inUse.Add(1)
+	return true
+}
+
 // whilePresent does work on the replica, unless it has left. The work's context also ends when it leaves.
 func (m *Member) whilePresent(ctx context.Context, work func(context.Context)) {
-	m.mover.mu.Lock()
-	present := m.present.Err() == nil
-	if present {
-		m.inUse.Add(1)
-	}
-	m.mover.mu.Unlock()
-	if !present {
+	if !m.enter() {
 		return
 	}
 	defer m.inUse.Done()

@@ -75,12 +75,13 @@ type replica struct {
 	member    *Member
 	stores    *farstoretest.Stores
 	index     uint64
+	level     uint32
 	snapshots atomic.Int32
 	diskFull  atomic.Bool
 }
 
 func (n *node) newReplica() *replica {
-	r := &replica{t: n.t, stores: &farstoretest.Stores{}}
+	r := &replica{t: n.t, stores: &farstoretest.Stores{}, level: raftfsm.NewestLevel}
 	r.stores.BeforeWrite = func() error {
 		if r.diskFull.Load() {
 			return errors.New("no space left on device")
@@ -89,7 +90,7 @@ func (n *node) newReplica() *replica {
 	}
 	r.FSM = raftfsm.New(raftfsm.Options{
 		Now: func() int64 { return time.Now().UnixMilli() },
-		Far: raftfsm.FarOptions{Stores: r.stores, Horizon: n.Horizon().Milliseconds()},
+		Far: raftfsm.FarOptions{Stores: r.stores, Horizon: n.Horizon().Milliseconds(), WakeLoader: n.WakeLoader},
 	})
 	return r
 }
@@ -116,7 +117,7 @@ func (r *replica) schedule(timers int, in time.Duration) {
 func (r *replica) apply(c *raftfsm.Command) {
 	r.t.Helper()
 	r.index++
-	entry := &logv1.Entry{Epoch: 1, Level: raftfsm.NewestLevel, ClockMs: time.Now().UnixMilli(), Commands: []*raftfsm.Command{c}}
+	entry := &logv1.Entry{Epoch: 1, Level: r.level, ClockMs: time.Now().UnixMilli(), Commands: []*raftfsm.Command{c}}
 	if a, err := r.Apply(r.index, raftfsm.EncodeEntry(entry, nil)); err != nil || a.Results[0].Code != raftfsm.OK {
 		r.t.Fatalf("apply: %+v, %v", a.Results, err)
 	}
@@ -272,31 +273,79 @@ func TestTheLoaderIsBehindIfAnyReplicaIs(t *testing.T) {
 	})
 }
 
-// Without memory, a backlog must not grow, and timers that workers take must still come.
+// levelWithoutLanes is the feature level whose stores have one order for all queues.
+const levelWithoutLanes = 4
+
+func (r *replica) cancel(first, last int) {
+	for id := first; id <= last; id++ {
+		r.apply(&raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Id: fmt.Sprint(id)}}})
+	}
+}
+
+// Without memory and without lanes, a backlog must not grow, and timers that workers take must still come.
 func TestWithoutMemoryTheLoaderOnlyReplacesWhatHasGone(t *testing.T) {
 	inBubble(t, Config{Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
 		r := n.add()
-		r.schedule(600, 2*time.Minute)
-		wait(time.Second)
+		r.level = levelWithoutLanes
+		r.schedule(100, 2*time.Minute)
+		r.schedule(500, 3*time.Minute)
+		wait(100 * time.Second)
 		n.noMemory.Store(true)
-		wait(110 * time.Second)
-		r.expectOnDisk("before they are due", 600)
-		wait(time.Minute)
-		step := int(n.Stats().Loaded)
-		if step == 0 || step > 300 || !n.Stats().LoadStalled {
-			t.Fatalf("with a backlog: %+v, want one step of the loader", n.Stats())
+		wait(2 * time.Minute)
+		r.expectOnDisk("with a backlog", 500)
+		if !n.Stats().LoadStalled {
+			t.Fatalf("with a backlog: %+v, want a stalled loader", n.Stats())
 		}
-		for id := 1; id <= step; id++ {
-			r.apply(&raftfsm.Command{Kind: &logv1.Command_Cancel{Cancel: &logv1.Cancel{Id: fmt.Sprint(id)}}})
-		}
+		r.cancel(1, 60)
 		wait(time.Second)
-		r.expectOnDisk("after the backlog has gone", 600-2*step)
+		r.expectOnDisk("after some have gone", 440)
 		n.noMemory.Store(false)
 		wait(time.Second)
 		r.expectOnDisk("with memory", 0)
 		if n.Stats().LoadStalled {
 			t.Error("the loader is still said to be stalled")
 		}
+	})
+}
+
+func TestABacklogStaysWithinTheBudgetAndIsRefilledAtOnce(t *testing.T) {
+	const budget = 200 << 10
+	inBubble(t, Config{Budget: 1 << 20, TimerBudget: budget, Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(1000, 0)
+		wait(time.Minute)
+		before, moves := r.FarStats(), n.Stats()
+		wait(time.Minute)
+		if before.HeldBytes > budget || n.Stats().Spilled != moves.Spilled || n.Stats().Loaded != moves.Loaded {
+			t.Fatalf("without a worker: %+v, and timers move: %+v, then %+v", before, moves, n.Stats())
+		}
+		for id := 1; id <= 1000; id++ {
+			if r.FarStats().Timers > 1000-id {
+				t.Fatalf("timer %d is on disk when its turn has come: %+v", id, r.FarStats())
+			}
+			r.cancel(id, id)
+			wait(2 * time.Millisecond) // the loader may be resting
+		}
+	})
+}
+
+func TestAStoreWithoutLanesGetsThemWhenTheLevelRises(t *testing.T) {
+	inBubble(t, withBudget(0), func(n *node) {
+		r := n.add()
+		r.level = levelWithoutLanes
+		r.schedule(50, 2*time.Hour)
+		wait(time.Minute)
+		r.level = raftfsm.NewestLevel
+		r.schedule(1, time.Hour)
+		if !r.FarStats().NeedsIndex {
+			t.Fatalf("after the level has risen: %+v", r.FarStats())
+		}
+		wait(time.Minute)
+		if stats := r.FarStats(); stats.NeedsIndex || stats.Timers != 50 {
+			t.Fatalf("a minute later: %+v", stats)
+		}
+		wait(90 * time.Minute)
+		r.expectOnDisk("when they are near", 0)
 	})
 }
 

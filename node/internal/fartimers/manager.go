@@ -1,6 +1,7 @@
 package fartimers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -22,6 +23,9 @@ const AutoBudget = farmover.Off - 1
 const (
 	// By default far timers may take one part in budgetParts of the memory limit, up to the mover's own default.
 	budgetParts = 8
+	// By default all timers may take half of the memory limit but for baseBytes, and at least one part in timerParts of it.
+	timerParts = 4
+	baseBytes  = 256 << 20
 	// The cache may take one part in cacheParts of the memory limit at most. It grows only with the timers on disk.
 	cacheParts    = 16
 	minCacheBytes = 16 << 20
@@ -31,7 +35,7 @@ const (
 
 // Config says what far timers may use.
 type Config struct {
-	// Mover may have AutoBudget.
+	// Mover may have AutoBudget, and a TimerBudget of 0 that follows the memory limit too.
 	Mover farmover.Config
 	// MemoryLimit is the node's, in bytes; 0 if it is not known.
 	MemoryLimit int64
@@ -51,6 +55,12 @@ func (c Config) budget() int64 {
 	}
 }
 
+// timerBudget is how many bytes of all timers stay in memory.
+func (c Config) timerBudget() int64 {
+	byLimit := max(c.MemoryLimit/timerParts, c.MemoryLimit/2-baseBytes)
+	return cmp.Or(c.Mover.TimerBudget, byLimit, farmover.DefaultConfig().TimerBudget)
+}
+
 // cacheBytes is the most that the stores' cache holds.
 func (c Config) cacheBytes() int64 {
 	if c.MemoryLimit == 0 {
@@ -66,7 +76,12 @@ func (c Config) announce(log *slog.Logger) {
 		log.Info("far timers stay in memory", "far_timer_memory", "off")
 		return
 	}
-	log.Info("far timers will move to disk if they exceed their budget", "budget_bytes", budget, "horizon", c.Mover.Horizon)
+	log.Info("far timers will move to disk if they exceed their budget",
+		"budget_bytes", budget, "horizon", c.Mover.Horizon, "timer_budget_bytes", c.timerBudget())
+	if c.MemoryLimit > 0 && c.timerBudget() >= c.MemoryLimit/100*memory.LowPercent {
+		log.Warn("memory is full before backlogs move to disk; lower --timer-memory",
+			"budget_mib", c.timerBudget()>>20, "limit_mib", c.MemoryLimit>>20)
+	}
 	if c.MemoryLimit > 0 && budget >= c.MemoryLimit/100*memory.LowPercent {
 		log.Warn("memory is full before far timers reach their budget; lower --far-timer-memory",
 			"budget_mib", budget>>20, "limit_mib", c.MemoryLimit>>20)
@@ -77,8 +92,8 @@ func (c Config) announce(log *slog.Logger) {
 type Deps struct {
 	// Shards yields the open replicas.
 	Shards iter.Seq2[int, shard.Status]
-	// MayLoad is false while memory is nearly gone.
-	MayLoad   func() bool
+	// Memory is how short the node's memory is.
+	Memory    func() memory.Level
 	Disk      disk.FS
 	Now       func() time.Time
 	Monotonic func() time.Time
@@ -102,16 +117,18 @@ type Manager struct {
 // New returns a Manager. It touches no disk, and takes no memory to speak of until timers spill.
 func New(config Config, deps Deps) *Manager {
 	config.announce(deps.Logger)
-	config.Mover.Budget = config.budget()
+	config.Mover.Budget, config.Mover.TimerBudget = config.budget(), config.timerBudget()
 	return &Manager{
 		deps:   deps,
 		budget: config.Mover.Budget,
 		stores: map[uint32]*fardisk.Stores{},
 		mover: farmover.New(config.Mover, farmover.Deps{
-			Now:       deps.Now,
-			Monotonic: deps.Monotonic,
-			Logger:    deps.Logger,
-			MayLoad:   deps.MayLoad,
+			Now:         deps.Now,
+			Monotonic:   deps.Monotonic,
+			Logger:      deps.Logger,
+			MemoryIsLow: func() bool { return deps.Memory() >= memory.Low },
+			// Timers that stay on disk are late, so only the last stage before the kernel kills the process slows the loader.
+			MayLoad: func() bool { return deps.Memory() < memory.Critical },
 		}),
 		// The rest of the files is for a compaction and for the reads in progress.
 		cache: fardisk.NewCache(config.cacheBytes(), config.OpenFiles*3/4),

@@ -126,7 +126,13 @@ func (s *split) moveHalf(ctx context.Context) error {
 	if err := s.copyChanges(ctx); err != nil {
 		return err
 	}
-	open := &logv1.Gate{Step: raftfsm.FenceOpen, Copy: s.attempt, Epoch: s.copied.Epoch(), Revision: s.copied.Revision()}
+	open := &logv1.Gate{
+		Step:       raftfsm.FenceOpen,
+		Copy:       s.attempt,
+		Epoch:      s.copied.Epoch(),
+		Revision:   s.copied.Revision(),
+		RestoredMs: s.copied.Restored(),
+	}
 	if _, err := s.applyToChild(ctx, &raftfsm.Command{Kind: &logv1.Command_Gate{Gate: open}}); err != nil {
 		return err
 	}

@@ -4642,8 +4642,10 @@ type Gate struct {
 	Modulus uint32 `protobuf:"varint,3,opt,name=modulus,proto3" json:"modulus,omitempty"`
 	Shards  uint32 `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`
 	// A shard opens only under a later epoch, and goes on above the revision.
-	Epoch         uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Revision      uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	Epoch    uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// RestoredMs is that of the SnapshotHeader of the shard that was split, when the new one opens.
+	RestoredMs    int64 `protobuf:"varint,7,opt,name=restored_ms,json=restoredMs,proto3" json:"restored_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4716,6 +4718,13 @@ func (x *Gate) GetEpoch() uint64 {
 func (x *Gate) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Gate) GetRestoredMs() int64 {
+	if x != nil {
+		return x.RestoredMs
 	}
 	return 0
 }
@@ -5485,7 +5494,9 @@ type SnapshotHeader struct {
 	Revision  uint64     `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
 	Ownership *Ownership `protobuf:"bytes,14,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	// Cold is set if timers lie in a store beside the snapshot. They do not count among the records.
-	Cold          *ColdSummary `protobuf:"bytes,15,opt,name=cold,proto3" json:"cold,omitempty"`
+	Cold *ColdSummary `protobuf:"bytes,15,opt,name=cold,proto3" json:"cold,omitempty"`
+	// RestoredMs is when the shard opened after a restore. No deadline counts from before.
+	RestoredMs    int64 `protobuf:"varint,16,opt,name=restored_ms,json=restoredMs,proto3" json:"restored_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5625,13 +5636,21 @@ func (x *SnapshotHeader) GetCold() *ColdSummary {
 	return nil
 }
 
+func (x *SnapshotHeader) GetRestoredMs() int64 {
+	if x != nil {
+		return x.RestoredMs
+	}
+	return 0
+}
+
 // ColdSummary is what a snapshot knows of the timers in its store.
 type ColdSummary struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Timers uint64                 `protobuf:"varint,1,opt,name=timers,proto3" json:"timers,omitempty"`
 	// Sum is their part of the state hash.
 	Sum uint64 `protobuf:"varint,2,opt,name=sum,proto3" json:"sum,omitempty"`
-	// No timer of the store wakes before next_wake_ms, or then with a place of acceptance before next_accepted.
+	// No timer of the store that may be in no lane wakes before next_wake_ms, or then with a place of acceptance before
+	// next_accepted. Below level 5 no timer is in a lane.
 	NextWakeMs   int64  `protobuf:"varint,3,opt,name=next_wake_ms,json=nextWakeMs,proto3" json:"next_wake_ms,omitempty"`
 	NextAccepted uint64 `protobuf:"varint,4,opt,name=next_accepted,json=nextAccepted,proto3" json:"next_accepted,omitempty"`
 	// Strays says that some may belong to another shard since a split.
@@ -5731,7 +5750,15 @@ type ColdQueue struct {
 	Shifting  int64 `protobuf:"varint,9,opt,name=shifting,proto3" json:"shifting,omitempty"`
 	Unindexed int64 `protobuf:"varint,10,opt,name=unindexed,proto3" json:"unindexed,omitempty"`
 	// Counters is not set if the replica has given them up.
-	Counters      *ColdCounters `protobuf:"bytes,11,opt,name=counters,proto3" json:"counters,omitempty"`
+	Counters *ColdCounters `protobuf:"bytes,11,opt,name=counters,proto3" json:"counters,omitempty"`
+	// These are among the timers (level 5). Cancelled counts the undo copies of cancelled timers.
+	Frozen           int64 `protobuf:"varint,12,opt,name=frozen,proto3" json:"frozen,omitempty"`
+	Failing          int64 `protobuf:"varint,13,opt,name=failing,proto3" json:"failing,omitempty"`
+	FailingSchedules int64 `protobuf:"varint,14,opt,name=failing_schedules,json=failingSchedules,proto3" json:"failing_schedules,omitempty"`
+	Missed           int64 `protobuf:"varint,15,opt,name=missed,proto3" json:"missed,omitempty"`
+	Cancelled        int64 `protobuf:"varint,16,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// No attempt of the timers has failed after last_failure_ms (level 5).
+	LastFailureMs int64 `protobuf:"varint,17,opt,name=last_failure_ms,json=lastFailureMs,proto3" json:"last_failure_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5843,6 +5870,126 @@ func (x *ColdQueue) GetCounters() *ColdCounters {
 	return nil
 }
 
+func (x *ColdQueue) GetFrozen() int64 {
+	if x != nil {
+		return x.Frozen
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetFailing() int64 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetFailingSchedules() int64 {
+	if x != nil {
+		return x.FailingSchedules
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetMissed() int64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetCancelled() int64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *ColdQueue) GetLastFailureMs() int64 {
+	if x != nil {
+		return x.LastFailureMs
+	}
+	return 0
+}
+
+// ColdLane is the cursor of one lane of a snapshot's store (level 5): none of its timers comes before that position.
+type ColdLane struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue     string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Class is a priority, or 240 for parked records, 241 for alarms, 242 for recurring timers whose runs become timers.
+	Class         uint32 `protobuf:"varint,3,opt,name=class,proto3" json:"class,omitempty"`
+	NextWakeMs    int64  `protobuf:"varint,4,opt,name=next_wake_ms,json=nextWakeMs,proto3" json:"next_wake_ms,omitempty"`
+	NextAccepted  uint64 `protobuf:"varint,5,opt,name=next_accepted,json=nextAccepted,proto3" json:"next_accepted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColdLane) Reset() {
+	*x = ColdLane{}
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdLane) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdLane) ProtoMessage() {}
+
+func (x *ColdLane) ProtoReflect() protoreflect.Message {
+	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdLane.ProtoReflect.Descriptor instead.
+func (*ColdLane) Descriptor() ([]byte, []int) {
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *ColdLane) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ColdLane) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ColdLane) GetClass() uint32 {
+	if x != nil {
+		return x.Class
+	}
+	return 0
+}
+
+func (x *ColdLane) GetNextWakeMs() int64 {
+	if x != nil {
+		return x.NextWakeMs
+	}
+	return 0
+}
+
+func (x *ColdLane) GetNextAccepted() uint64 {
+	if x != nil {
+		return x.NextAccepted
+	}
+	return 0
+}
+
 // ColdCounters count the timers of a ColdQueue by due time and by label.
 type ColdCounters struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5859,7 +6006,7 @@ type ColdCounters struct {
 
 func (x *ColdCounters) Reset() {
 	*x = ColdCounters{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5871,7 +6018,7 @@ func (x *ColdCounters) String() string {
 func (*ColdCounters) ProtoMessage() {}
 
 func (x *ColdCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[57]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5884,7 +6031,7 @@ func (x *ColdCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdCounters.ProtoReflect.Descriptor instead.
 func (*ColdCounters) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ColdCounters) GetHours() []int64 {
@@ -5936,7 +6083,7 @@ type ColdLabel struct {
 
 func (x *ColdLabel) Reset() {
 	*x = ColdLabel{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5948,7 +6095,7 @@ func (x *ColdLabel) String() string {
 func (*ColdLabel) ProtoMessage() {}
 
 func (x *ColdLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[58]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5961,7 +6108,7 @@ func (x *ColdLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdLabel.ProtoReflect.Descriptor instead.
 func (*ColdLabel) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ColdLabel) GetKey() string {
@@ -6005,7 +6152,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6164,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[59]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6177,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotTrailer) GetMessages() uint64 {
@@ -6059,7 +6206,7 @@ type BackupFrame struct {
 
 func (x *BackupFrame) Reset() {
 	*x = BackupFrame{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6218,7 @@ func (x *BackupFrame) String() string {
 func (*BackupFrame) ProtoMessage() {}
 
 func (x *BackupFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[60]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6231,7 @@ func (x *BackupFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFrame.ProtoReflect.Descriptor instead.
 func (*BackupFrame) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupFrame) GetHeader() *BackupHeader {
@@ -6128,7 +6275,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6287,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[61]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6300,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -6226,7 +6373,7 @@ type PartialBackup struct {
 
 func (x *PartialBackup) Reset() {
 	*x = PartialBackup{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6385,7 @@ func (x *PartialBackup) String() string {
 func (*PartialBackup) ProtoMessage() {}
 
 func (x *PartialBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[62]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6398,7 @@ func (x *PartialBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialBackup.ProtoReflect.Descriptor instead.
 func (*PartialBackup) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PartialBackup) GetLeftOut() []uint32 {
@@ -6285,7 +6432,7 @@ type CommandList struct {
 
 func (x *CommandList) Reset() {
 	*x = CommandList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6444,7 @@ func (x *CommandList) String() string {
 func (*CommandList) ProtoMessage() {}
 
 func (x *CommandList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[63]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6457,7 @@ func (x *CommandList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandList.ProtoReflect.Descriptor instead.
 func (*CommandList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CommandList) GetCommands() []*Command {
@@ -6341,7 +6488,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6500,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[64]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6513,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Result) GetCode() uint32 {
@@ -6434,7 +6581,7 @@ type ResultList struct {
 
 func (x *ResultList) Reset() {
 	*x = ResultList{}
-	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6446,7 +6593,7 @@ func (x *ResultList) String() string {
 func (*ResultList) ProtoMessage() {}
 
 func (x *ResultList) ProtoReflect() protoreflect.Message {
-	mi := &file_carillonlog_v1_log_proto_msgTypes[65]
+	mi := &file_carillonlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6459,7 +6606,7 @@ func (x *ResultList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultList.ProtoReflect.Descriptor instead.
 func (*ResultList) Descriptor() ([]byte, []int) {
-	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_carillonlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ResultList) GetResults() []*Result {
@@ -6905,14 +7052,16 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"request_id\x18\x05 \x01(\fR\trequestId\x12 \n" +
 	"\breceipts\x18\x06 \x01(\bB\x04\x88\xb5\x18\x02R\breceipts\"=\n" +
 	"\x06Atomic\x123\n" +
-	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\x92\x01\n" +
+	"\bcommands\x18\x01 \x03(\v2\x17.carillonlog.v1.CommandR\bcommands\"\xb9\x01\n" +
 	"\x04Gate\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
 	"\x04copy\x18\x02 \x01(\x04R\x04copy\x12\x18\n" +
 	"\amodulus\x18\x03 \x01(\rR\amodulus\x12\x16\n" +
 	"\x06shards\x18\x04 \x01(\rR\x06shards\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\brevision\x18\x06 \x01(\x04R\brevision\"\xb7\x02\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\x12%\n" +
+	"\vrestored_ms\x18\a \x01(\x03B\x04\x88\xb5\x18\x05R\n" +
+	"restoredMs\"\xb7\x02\n" +
 	"\x06Import\x12\x12\n" +
 	"\x04copy\x18\x01 \x01(\x04R\x04copy\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x1a\n" +
@@ -6985,7 +7134,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06answer\x18\x04 \x01(\rR\x06answer\x12\x13\n" +
 	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\x12\x18\n" +
 	"\x04code\x18\x06 \x01(\rB\x04\x88\xb5\x18\x04R\x04code\x12\x1c\n" +
-	"\x06detail\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x06detail\"\xa5\x04\n" +
+	"\x06detail\x18\a \x01(\tB\x04\x88\xb5\x18\x04R\x06detail\"\xcc\x04\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -7002,7 +7151,9 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\f \x01(\rR\x05level\x12 \n" +
 	"\brevision\x18\r \x01(\x04B\x04\x88\xb5\x18\x01R\brevision\x12=\n" +
 	"\townership\x18\x0e \x01(\v2\x19.carillonlog.v1.OwnershipB\x04\x88\xb5\x18\x02R\townership\x125\n" +
-	"\x04cold\x18\x0f \x01(\v2\x1b.carillonlog.v1.ColdSummaryB\x04\x88\xb5\x18\x04R\x04cold\"\xb6\x01\n" +
+	"\x04cold\x18\x0f \x01(\v2\x1b.carillonlog.v1.ColdSummaryB\x04\x88\xb5\x18\x04R\x04cold\x12%\n" +
+	"\vrestored_ms\x18\x10 \x01(\x03B\x04\x88\xb5\x18\x05R\n" +
+	"restoredMs\"\xb6\x01\n" +
 	"\vColdSummary\x12\x16\n" +
 	"\x06timers\x18\x01 \x01(\x04R\x06timers\x12\x10\n" +
 	"\x03sum\x18\x02 \x01(\x04R\x03sum\x12 \n" +
@@ -7012,7 +7163,7 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\x06strays\x18\x05 \x01(\bR\x06strays\x12\x1e\n" +
 	"\n" +
 	"tombstones\x18\x06 \x01(\x04R\n" +
-	"tombstones\"\xe8\x02\n" +
+	"tombstones\"\xa5\x04\n" +
 	"\tColdQueue\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
@@ -7025,7 +7176,20 @@ const file_carillonlog_v1_log_proto_rawDesc = "" +
 	"\bshifting\x18\t \x01(\x03R\bshifting\x12\x1c\n" +
 	"\tunindexed\x18\n" +
 	" \x01(\x03R\tunindexed\x128\n" +
-	"\bcounters\x18\v \x01(\v2\x1c.carillonlog.v1.ColdCountersR\bcounters\"\xc0\x01\n" +
+	"\bcounters\x18\v \x01(\v2\x1c.carillonlog.v1.ColdCountersR\bcounters\x12\x16\n" +
+	"\x06frozen\x18\f \x01(\x03R\x06frozen\x12\x18\n" +
+	"\afailing\x18\r \x01(\x03R\afailing\x12+\n" +
+	"\x11failing_schedules\x18\x0e \x01(\x03R\x10failingSchedules\x12\x16\n" +
+	"\x06missed\x18\x0f \x01(\x03R\x06missed\x12\x1c\n" +
+	"\tcancelled\x18\x10 \x01(\x03R\tcancelled\x12&\n" +
+	"\x0flast_failure_ms\x18\x11 \x01(\x03R\rlastFailureMs\"\x9b\x01\n" +
+	"\bColdLane\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\rR\x05class\x12 \n" +
+	"\fnext_wake_ms\x18\x04 \x01(\x03R\n" +
+	"nextWakeMs\x12#\n" +
+	"\rnext_accepted\x18\x05 \x01(\x04R\fnextAccepted\"\xc0\x01\n" +
 	"\fColdCounters\x12\x14\n" +
 	"\x05hours\x18\x01 \x03(\x12R\x05hours\x12\x1f\n" +
 	"\vhour_timers\x18\x02 \x03(\x03R\n" +
@@ -7088,7 +7252,7 @@ func file_carillonlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_carillonlog_v1_log_proto_rawDescData
 }
 
-var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_carillonlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: carillonlog.v1.Entry
 	(*Begin)(nil),                     // 1: carillonlog.v1.Begin
@@ -7147,16 +7311,17 @@ var file_carillonlog_v1_log_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),            // 54: carillonlog.v1.SnapshotHeader
 	(*ColdSummary)(nil),               // 55: carillonlog.v1.ColdSummary
 	(*ColdQueue)(nil),                 // 56: carillonlog.v1.ColdQueue
-	(*ColdCounters)(nil),              // 57: carillonlog.v1.ColdCounters
-	(*ColdLabel)(nil),                 // 58: carillonlog.v1.ColdLabel
-	(*SnapshotTrailer)(nil),           // 59: carillonlog.v1.SnapshotTrailer
-	(*BackupFrame)(nil),               // 60: carillonlog.v1.BackupFrame
-	(*BackupHeader)(nil),              // 61: carillonlog.v1.BackupHeader
-	(*PartialBackup)(nil),             // 62: carillonlog.v1.PartialBackup
-	(*CommandList)(nil),               // 63: carillonlog.v1.CommandList
-	(*Result)(nil),                    // 64: carillonlog.v1.Result
-	(*ResultList)(nil),                // 65: carillonlog.v1.ResultList
-	(*descriptorpb.FieldOptions)(nil), // 66: google.protobuf.FieldOptions
+	(*ColdLane)(nil),                  // 57: carillonlog.v1.ColdLane
+	(*ColdCounters)(nil),              // 58: carillonlog.v1.ColdCounters
+	(*ColdLabel)(nil),                 // 59: carillonlog.v1.ColdLabel
+	(*SnapshotTrailer)(nil),           // 60: carillonlog.v1.SnapshotTrailer
+	(*BackupFrame)(nil),               // 61: carillonlog.v1.BackupFrame
+	(*BackupHeader)(nil),              // 62: carillonlog.v1.BackupHeader
+	(*PartialBackup)(nil),             // 63: carillonlog.v1.PartialBackup
+	(*CommandList)(nil),               // 64: carillonlog.v1.CommandList
+	(*Result)(nil),                    // 65: carillonlog.v1.Result
+	(*ResultList)(nil),                // 66: carillonlog.v1.ResultList
+	(*descriptorpb.FieldOptions)(nil), // 67: google.protobuf.FieldOptions
 }
 var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	2,  // 0: carillonlog.v1.Entry.commands:type_name -> carillonlog.v1.Command
@@ -7231,15 +7396,15 @@ var file_carillonlog_v1_log_proto_depIdxs = []int32{
 	52, // 69: carillonlog.v1.SnapshotHeader.epochs:type_name -> carillonlog.v1.EpochStart
 	49, // 70: carillonlog.v1.SnapshotHeader.ownership:type_name -> carillonlog.v1.Ownership
 	55, // 71: carillonlog.v1.SnapshotHeader.cold:type_name -> carillonlog.v1.ColdSummary
-	57, // 72: carillonlog.v1.ColdQueue.counters:type_name -> carillonlog.v1.ColdCounters
-	58, // 73: carillonlog.v1.ColdCounters.labels:type_name -> carillonlog.v1.ColdLabel
-	61, // 74: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
+	58, // 72: carillonlog.v1.ColdQueue.counters:type_name -> carillonlog.v1.ColdCounters
+	59, // 73: carillonlog.v1.ColdCounters.labels:type_name -> carillonlog.v1.ColdLabel
+	62, // 74: carillonlog.v1.BackupFrame.header:type_name -> carillonlog.v1.BackupHeader
 	50, // 75: carillonlog.v1.BackupFrame.records:type_name -> carillonlog.v1.Record
-	62, // 76: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
+	63, // 76: carillonlog.v1.BackupHeader.partial:type_name -> carillonlog.v1.PartialBackup
 	2,  // 77: carillonlog.v1.CommandList.commands:type_name -> carillonlog.v1.Command
-	64, // 78: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
-	64, // 79: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
-	66, // 80: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
+	65, // 78: carillonlog.v1.Result.items:type_name -> carillonlog.v1.Result
+	65, // 79: carillonlog.v1.ResultList.results:type_name -> carillonlog.v1.Result
+	67, // 80: carillonlog.v1.since:extendee -> google.protobuf.FieldOptions
 	81, // [81:81] is the sub-list for method output_type
 	81, // [81:81] is the sub-list for method input_type
 	81, // [81:81] is the sub-list for extension type_name
@@ -7278,7 +7443,7 @@ func file_carillonlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillonlog_v1_log_proto_rawDesc), len(file_carillonlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   66,
+			NumMessages:   67,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

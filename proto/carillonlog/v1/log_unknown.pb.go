@@ -706,6 +706,14 @@ func (m *ColdQueue) HasUnknown() bool {
 }
 
 // HasUnknown says that the message, or one in it, has a field that this version does not know.
+func (m *ColdLane) HasUnknown() bool {
+	if m == nil {
+		return false
+	}
+	return len(m.unknownFields) > 0
+}
+
+// HasUnknown says that the message, or one in it, has a field that this version does not know.
 func (m *ColdCounters) HasUnknown() bool {
 	if m == nil {
 		return false

@@ -162,6 +162,8 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 	}
 	f.Var(budget, "far-timer-memory", "move far timers to disk when they take more memory than this `size`; "+
 		"off keeps all timers in memory (default 128MiB, but at most an eighth of the memory limit)")
+	f.Var(timerMemoryValue(c), "timer-memory", "move the tails of the longest queues to disk when all timers take more "+
+		"memory than this `size` (default half of the memory limit less 256MiB, but at least a quarter of the limit)")
 	cliflag.LimitedDurationVar(f, &c.FarHorizon, "far-horizon", "2s to 365d",
 		"count a timer as far if it is due later than this `duration`; "+
 			"it comes back from disk when half of that is left (default 1h)")
@@ -170,6 +172,26 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 	cliflag.LimitedDurationVar(f, &c.EraseWithin, "erase-within", "30s to 365d",
 		"remove the payload of a timer that has ended from all files of the node within this `duration`; "+
 			"give all nodes the same (default 1d)")
+}
+
+func timerMemoryValue(c *node.Config) cliflag.FuncValue {
+	return cliflag.FuncValue{
+		Kind: "size",
+		Show: func() string {
+			if c.TimerMemory == 0 {
+				return ""
+			}
+			return fmt.Sprint(c.TimerMemory)
+		},
+		Parse: func(text string) error {
+			size, err := input.Amount(text)
+			if err != nil || size <= 0 || size < minBareSize && !strings.ContainsFunc(text, unicode.IsLetter) {
+				return exit.Expected("a size above 0 with a unit, such as 512MiB; --far-timer-memory off keeps all timers in memory")
+			}
+			c.TimerMemory = size
+			return nil
+		},
+	}
 }
 
 func backupFlags(f *pflag.FlagSet, c *node.BackupConfig) {
