@@ -31,6 +31,10 @@ type Exec struct {
 	// retryAt is when the baton holder is to tell the Deliverer of all that is ready, because a dispatch was refused
 	// for a reason that passes by itself, or the Deliverer panicked; on the loop's monotonic clock, 0 for not.
 	retryAt atomic.Int64
+	// nextRetry is the same for the first of retries, below. It is written under mu.
+	nextRetry atomic.Int64
+	// unblocked are the lists whose queue may be within its limits again, on their way from a Throttle to the baton holder.
+	unblocked mpsc.Queue[Queue]
 	// keyTurns are the key queues whose turn at their key has come, on their way from a Throttle to the baton holder.
 	keyTurns mpsc.Queue[keyTurn]
 	// permitted is how many permits there are, below, and awaited how many of them others may wait for.
@@ -59,6 +63,10 @@ type Exec struct {
 	slots  *slotTable
 	former []*slotTable
 	lists  map[Queue]*readyList
+	// serial is that of the last entry that was put into a list.
+	serial uint32
+	// retries are the lists of which the Deliverer is to be told after a while.
+	retries retries
 	// calls holds the queues for which the Deliverer is being called: true if it is to be called again.
 	calls map[Queue]bool
 	// rearm are slots that are in flight or locked and are to leave the wheel earlier than it would bring them out.
@@ -105,6 +113,7 @@ type wheelState struct {
 	due   [fireSlice]wheel.Due
 	slot  []uint32
 	turns []keyTurn
+	woken []Queue
 	infos []raftfsm.DueInfo
 }
 
@@ -226,27 +235,13 @@ func (e *Exec) Waiting(q Queue) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.lists[q]
-	return l != nil && l.len() > l.stale
+	return l != nil && !l.isEmpty()
 }
 
 // wake makes the baton holder look at this shard. It is called under the table's lock, too.
 func (e *Exec) wake() {
 	e.dirty.Store(true)
 	e.loop.wake()
-}
-
-// retryIn has the Deliverer told of all that is ready after a while, unless that is to be sooner.
-func (e *Exec) retryIn(now reading, wait time.Duration) {
-	for at := max(1, int64(now.since+wait)); ; {
-		set := e.retryAt.Load()
-		if set != 0 && set <= at {
-			return
-		}
-		if e.retryAt.CompareAndSwap(set, at) {
-			e.wake()
-			return
-		}
-	}
 }
 
 // Stats tells what the executor counted and holds. It walks the queues that have something ready.
@@ -283,7 +278,7 @@ func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth)
 	defer e.mu.Unlock()
 	now := e.loop.clock.read().millis
 	for q, l := range e.lists {
-		if l.len() > l.stale && (namespace == "" || namespace == q.Namespace) {
+		if !l.isEmpty() && (namespace == "" || namespace == q.Namespace) {
 			d := of(q.Stream())
 			d.Ready += int64(l.len() - l.stale)
 			if due := e.oldest(l); due > 0 {
@@ -347,8 +342,11 @@ func (e *Exec) list(q Queue) *readyList {
 // live reports whether an entry is still what its slot waits with. The caller holds mu.
 func (e *Exec) live(entry readyEntry) bool {
 	s := e.slots.get(entry.slot)
-	return s != nil && s.state == stateReady && s.ref(entry.slot) == entry.ref()
+	return s != nil && s.state == stateReady && s.serial == entry.serial
 }
+
+// refOf names the timer of an entry that is live, or is being dispatched. The caller holds mu.
+func (e *Exec) refOf(entry readyEntry) raftfsm.Ref { return e.slots.get(entry.slot).ref(entry.slot) }
 
 // forget makes the state of a slot none because its timer changed or went. The caller holds mu.
 func (e *Exec) forget(slot uint32, s *slotState) {
@@ -361,10 +359,11 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 		return
 	}
 	l.stale++
-	l.dropStale(e.live)
-	if l.len() == 0 {
+	if l.isEmpty() {
 		e.dropList(l)
+		return
 	}
+	l.dropStale(e.live)
 }
 
 // dropList forgets a ready list. The caller holds mu.
@@ -372,6 +371,7 @@ func (e *Exec) dropList(l *readyList) {
 	for _, waiting := range l.keyQueues.Items() {
 		waiting.throttle.leave(waiting.key, execList{exec: e, queue: l.queue})
 	}
+	e.stats.dropped.Add(uint64(l.stale))
 	delete(e.lists, l.queue)
 }
 
@@ -384,4 +384,6 @@ func (e *Exec) dropAllLists() {
 	for q := range e.limited {
 		e.toNotify = append(e.toNotify, q)
 	}
+	e.retries = retries{}
+	e.nextRetry.Store(0)
 }

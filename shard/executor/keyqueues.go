@@ -68,12 +68,12 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 	if a.key != 0 {
 		a.earlierStart = e.earlierStart(entry.slot, throttle.gaps().key, now)
 	}
-	e.release(entry.ref(), used) // of a completion that was lost
+	e.release(e.refOf(entry), used) // of a completion that was lost
 	verdict, wait := throttle.admit(a, e.loop.clock.instant(now.since))
 	switch verdict {
 	case queueBlocks:
 		l.push(entry)
-		e.retryIn(now, wait)
+		e.retryListIn(l.queue, now, wait)
 	case keyBlocks:
 		if waiting == nil {
 			waiting = l.addKeyQueue(a.key)
@@ -84,7 +84,7 @@ func (e *Exec) admit(l *readyList, entry readyEntry, throttle *Throttle, now rea
 		l.wakeAt(waiting, now.since+wait)
 	default:
 		if throttle != nil {
-			e.grant(entry.ref(), permit{throttle: throttle, queue: l.queue, key: a.key})
+			e.grant(e.refOf(entry), permit{throttle: throttle, queue: l.queue, key: a.key})
 		}
 		if waiting != nil {
 			e.wakeKeyQueue(l, waiting, now)

@@ -19,6 +19,8 @@ const (
 	opsBudget = 4096
 	// readyBudget is how many queues are found ready before the Deliverer is told of them and the turn ends.
 	readyBudget = 8
+	// noticeSlice is of how many lists that have waited for a retry or an offer one shard tells the Deliverer in a turn.
+	noticeSlice = 32
 	// rearmSlice is how many slots of a former epoch one shard re-arms in a turn.
 	rearmSlice = 1024
 	// dispatchSlice is how many timers Take asks the table for at once.

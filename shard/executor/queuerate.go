@@ -37,7 +37,7 @@ type queueRate struct {
 	ticket, highest uint64
 	informed        bool
 	// waiting are those to wake when there is a new window; refused is when a delivery last had to wait.
-	waiting map[*Exec]bool
+	waiting map[execList]bool
 	refused time.Time
 }
 
@@ -88,7 +88,7 @@ func (t *Throttle) rateWait(a permitRequest, now time.Time) time.Duration {
 		return 0
 	}
 	r.refused = now
-	r.waiting[a.list.exec] = true
+	r.waiting[a.list] = true
 	r.backlog = max(r.backlog, a.backlog)
 	endsSoon := w != nil && w == &r.windows[len(r.windows)-1] && !w.start.After(now) && a.backlog > w.slots
 	if r.ticket == 0 && (w == nil || endsSoon) {
@@ -201,8 +201,8 @@ func (r *queueRate) forgetWindows() {
 }
 
 func (r *queueRate) wakeWaiting() {
-	for e := range r.waiting {
-		e.retryIn(e.loop.clock.read(), 0)
+	for list := range r.waiting {
+		list.wake()
 	}
 	clear(r.waiting)
 }

@@ -7,16 +7,14 @@ import (
 
 // readyEntry is a slot that is due and waits to be taken: 32 bytes, no payload.
 type readyEntry struct {
-	revision uint64
 	due      int64
 	accepted uint64
 	slot     uint32
 	// late is how late it came out of the wheel, in microseconds, at most 2^32-1.
 	late uint32
-}
-
-func (a readyEntry) ref() raftfsm.Ref {
-	return raftfsm.Ref{Slot: a.slot, Revision: a.revision, Accepted: a.accepted}
+	// serial is also in the state of the slot, for as long as the entry is live. A Ref would not tell: a timer that was
+	// spilled may come back into the same slot, and get a second entry while its first is still in the list.
+	serial uint32
 }
 
 // Less orders entries by due time, then by acceptance.
@@ -50,6 +48,9 @@ type readyList struct {
 const staleKept = 64
 
 func (l *readyList) len() int { return l.entries.len() + l.blocked }
+
+// isEmpty reports whether the list has no live entry.
+func (l *readyList) isEmpty() bool { return l.len() == l.stale }
 
 // dropStale rebuilds the list without the entries for which live says no, if they are more than half of it. Its cost is
 // that of one step for each entry that became stale since the last time.

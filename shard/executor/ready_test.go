@@ -18,7 +18,7 @@ func TestReadyListModel(t *testing.T) {
 			switch r.IntN(5) {
 			case 0, 1, 2:
 				base += r.Int64N(3)
-				e := readyEntry{due: base, accepted: i, revision: i, slot: uint32(i)}
+				e := readyEntry{due: base, accepted: i, slot: uint32(i)}
 				if r.IntN(4) == 0 {
 					e.due -= r.Int64N(50)
 				}
@@ -37,7 +37,7 @@ func TestReadyListModel(t *testing.T) {
 				}
 				if ok {
 					l.pop()
-					if dead[got.revision] {
+					if dead[got.accepted] {
 						l.stale--
 					}
 					want = want[1:]
@@ -46,14 +46,14 @@ func TestReadyListModel(t *testing.T) {
 				if len(want) == 0 {
 					continue
 				}
-				if e := want[r.IntN(len(want))]; !dead[e.revision] {
-					dead[e.revision] = true
+				if e := want[r.IntN(len(want))]; !dead[e.accepted] {
+					dead[e.accepted] = true
 					l.stale++
 				}
 				before := l.len()
-				l.dropStale(func(e readyEntry) bool { return !dead[e.revision] })
+				l.dropStale(func(e readyEntry) bool { return !dead[e.accepted] })
 				if l.len() < before {
-					want = slices.DeleteFunc(want, func(e readyEntry) bool { return dead[e.revision] })
+					want = slices.DeleteFunc(want, func(e readyEntry) bool { return dead[e.accepted] })
 				}
 			}
 			if l.len() != len(want) {

@@ -18,6 +18,8 @@ type slotState struct {
 	record *raftfsm.Record
 	// list is where the slot waits (stateReady).
 	list *readyList
+	// serial is that of its entry there (stateReady).
+	serial uint32
 	// dispatchAge is how long before at it was dispatched, in milliseconds (stateInFlight).
 	dispatchAge uint32
 	state       stateKind
@@ -70,7 +72,7 @@ const (
 
 const (
 	slotPage = 64
-	// sparePages is how many empty pages a table keeps: 3 KiB each.
+	// sparePages is how many empty pages a table keeps: 4 KiB each.
 	sparePages = 64
 )
 

@@ -3,7 +3,6 @@ package executor
 import (
 	"math"
 	"slices"
-	"time"
 
 	logv1 "github.com/carillon-timers/carillon/proto/carillonlog/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -21,8 +20,10 @@ func (e *Exec) step(now reading, w *work) {
 	if ws.removed {
 		return
 	}
-	term, leading, earlier := e.drainSignals(w)
-	ws.busy = e.applyOps(now, w)
+	term, leading, earlier := e.drainSignals(now, w)
+	if e.applyOps(now, w) {
+		ws.busy = true
+	}
 	e.rearmEarlier(earlier)
 	if len(ws.former) > 0 {
 		e.rearmFormer()
@@ -41,7 +42,7 @@ func (e *Exec) step(now reading, w *work) {
 }
 
 // drainSignals takes over what other goroutines left for the baton holder, and notices a change of role.
-func (e *Exec) drainSignals(w *work) (term uint64, leading bool, earlier []uint32) {
+func (e *Exec) drainSignals(now reading, w *work) (term uint64, leading bool, earlier []uint32) {
 	ws := &e.wheelState
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -50,6 +51,11 @@ func (e *Exec) drainSignals(w *work) (term uint64, leading bool, earlier []uint3
 		w.ready = append(w.ready, task{exec: e, queue: q})
 	}
 	e.toNotify = e.toNotify[:0]
+	ws.woken = e.unblocked.Drain(ws.woken)
+	for _, q := range ws.woken {
+		w.ready = append(w.ready, task{exec: e, queue: q})
+	}
+	ws.busy = e.markRetriesReady(now, w)
 	ws.turns = e.keyTurns.Drain(ws.turns)
 	for _, turn := range ws.turns {
 		if l := e.lists[turn.queue]; l != nil && l.byKey[turn.key] != nil {
@@ -77,13 +83,13 @@ func (e *Exec) applyOps(now reading, w *work) bool {
 		}
 	}
 	n := min(len(ws.ops)-ws.opsAt, opsSlice)
-	ws.slot = ws.slot[:0]
-	for _, op := range ws.ops[ws.opsAt : ws.opsAt+n] {
+	ops := ws.ops[ws.opsAt : ws.opsAt+n]
+	for _, op := range ops {
 		e.apply(op, now)
 	}
 	ws.opsAt += n
 	w.ops += n
-	e.reconcile()
+	e.reconcile(ops)
 	return true
 }
 
@@ -92,13 +98,10 @@ func (e *Exec) apply(op raftfsm.Op, now reading) {
 	switch op.Kind {
 	case raftfsm.Arm:
 		ws.wheel.Arm(op.Slot, op.When)
-		ws.slot = append(ws.slot, op.Slot)
 	case raftfsm.Disarm:
 		ws.wheel.Disarm(op.Slot)
-		ws.slot = append(ws.slot, op.Slot)
 	case raftfsm.Reset:
 		ws.newWheel(now.millis)
-		ws.slot = ws.slot[:0]
 		ws.former, ws.formerAt = nil, 0
 		ws.drained = false
 		e.reset()
@@ -119,16 +122,25 @@ func (e *Exec) reset() {
 // reconcile makes the executor forget what it knew of slots that ops have changed: the timer's lease was answered, or
 // it was moved. It asks the table, because a slot may have been emptied, filled and even dispatched again before the
 // ops that say so came here.
-func (e *Exec) reconcile() {
+//
+// A ready slot that was disarmed is forgotten even if the table has its timer again. That timer was spilled and loaded,
+// and would overtake the timers that were loaded before it and have yet to leave the wheel.
+func (e *Exec) reconcile(ops []raftfsm.Op) {
 	ws := &e.wheelState
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	tracked := ws.slot[:0]
-	for _, slot := range ws.slot {
-		if e.slots.get(slot) != nil {
-			tracked = append(tracked, slot)
+	for i := range ops {
+		op := &ops[i]
+		switch s := e.slots.get(op.Slot); {
+		case s == nil:
+		case s.state == stateReady && op.Kind == raftfsm.Disarm:
+			e.forget(op.Slot, s)
+		default:
+			tracked = append(tracked, op.Slot)
 		}
 	}
+	ws.slot = tracked
 	if len(tracked) == 0 {
 		return
 	}
@@ -310,9 +322,10 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 	l := e.list(dueQueue(info))
 	at := expiring(info, now, later(now, info.Lease))
 	late := min(max(0, micros-info.NextDue*1000), math.MaxUint32)
-	l.push(readyEntry{info.Revision, info.NextDue, info.Accepted, slot, uint32(late)})
+	e.serial++
+	l.push(readyEntry{due: info.NextDue, accepted: info.Accepted, slot: slot, late: uint32(late), serial: e.serial})
 	ready := newSlotState(info.Ref, stateReady, at)
-	ready.list = l
+	ready.list, ready.serial = l, e.serial
 	e.slots.put(slot, ready)
 	e.markReady(l, w)
 	return at
@@ -386,15 +399,6 @@ func (e *Exec) markReady(l *readyList, w *work) {
 	}
 	l.markedTurn = w.turn
 	w.ready = append(w.ready, task{exec: e, queue: l.queue})
-}
-
-// retryWait is how long it is until retryAt, if it is set.
-func (e *Exec) retryWait(now reading) (time.Duration, bool) {
-	at := e.retryAt.Load()
-	if at == 0 {
-		return 0, false
-	}
-	return max(0, time.Duration(at)-now.since), true
 }
 
 // rewind makes the wheel anew, because service time has followed a clock that was set back, and a wheel does not turn

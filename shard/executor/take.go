@@ -48,14 +48,17 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	// The deliveries start at now, so the lease is checked after that: any stall before it may have outlasted the lease.
 	if e.stopped() || !e.o.LeaseHeld() {
 		e.mu.Unlock()
-		e.retryIn(now, leaseRetry)
+		e.retryAllIn(now, leaseRetry)
 		return Taken{}
 	}
 	rearm := len(e.rearm)
 	r := e.takeAllowed(gate, q, max, now)
 	rearm = len(e.rearm) - rearm
-	if r.stop == stoppedAtLimit {
+	switch r.stop {
+	case stoppedAtLimit:
 		e.limited[q] = true
+	case stoppedEarly:
+		e.retryListIn(q, now, leaseRetry)
 	}
 	commands, refused := e.buffers.commands, e.buffers.refused
 	e.buffers.commands, e.buffers.refused = nil, nil
@@ -65,9 +68,6 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	e.mu.Unlock()
 
 	e.o.Meter.fired(q.Stream(), r.deliveries, e.microsIn(q.Namespace, now))
-	if r.stop == stoppedEarly {
-		e.retryIn(now, leaseRetry)
-	}
 	if rearm > 0 {
 		e.wake()
 	}
@@ -91,7 +91,7 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 	r := e.takeLocked(gate, q, min(max, allowed), now)
 	e.o.Limiter.Spend(q.Namespace, r.count)
 	if allowed < max && e.lists[q] != nil {
-		e.retryIn(now, leaseRetry/2+rand.N(leaseRetry))
+		e.retryListIn(q, now, leaseRetry/2+rand.N(leaseRetry))
 		if r.count >= allowed {
 			r.stop = stoppedAtLimit
 		}
@@ -139,10 +139,10 @@ func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResul
 		}
 	}
 	clear(t.decisions)
-	if l.len() == 0 {
+	if l.isEmpty() {
 		e.dropList(l)
 	} else if l.keyQueues.Len() > 0 {
-		e.retryIn(now, l.keyQueues.Min().at-now.since)
+		e.retryListIn(q, now, l.keyQueues.Min().at-now.since)
 	}
 	return r
 }
@@ -159,7 +159,7 @@ func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now read
 		case head.due > floorMillis(now.nanos):
 			return stoppedEarly
 		case blocked == keyQueueSlice:
-			e.retryIn(now, 0)
+			e.retryListIn(l.queue, now, 0)
 			return notStopped
 		}
 		var route Route
@@ -186,7 +186,7 @@ func (e *Exec) pick(l *readyList, n int, gate Gate, throttle *Throttle, now read
 			}
 		}
 		t.entries = append(t.entries, head)
-		t.refs = append(t.refs, head.ref())
+		t.refs = append(t.refs, e.refOf(head))
 	}
 	return notStopped
 }
@@ -208,7 +208,7 @@ func (e *Exec) dispatch(entry readyEntry, record *raftfsm.Record, now reading) D
 	}
 	s.state, s.list, s.record, s.at, s.dispatchAge = stateInFlight, nil, record, leaseEnd, uint32(record.Retry.Lease)
 	e.slots.put(entry.slot, s)
-	e.indexPermit(entry.ref(), answerTo(record))
+	e.indexPermit(s.ref(entry.slot), answerTo(record))
 	e.observe(entry, record, now)
 	d := Delivery{Record: record, Token: e.token(record), DispatchedAt: now.millis, LeaseEnd: leaseEnd}
 	d.Token.DispatchedAt = now.millis

@@ -55,7 +55,7 @@ type Throttle struct {
 	leavingEnds time.Time
 	// used is true if one was given since the last claim; starved are those who found none.
 	used    bool
-	starved map[*Exec]bool
+	starved map[execList]bool
 	keys    map[raftfsm.Key]*keyUse
 	rate    queueRate
 }
@@ -65,9 +65,9 @@ func NewThrottle(now func() time.Time, requestClaim func()) *Throttle {
 	return &Throttle{
 		now:          now,
 		requestClaim: requestClaim,
-		starved:      map[*Exec]bool{},
+		starved:      map[execList]bool{},
 		keys:         map[raftfsm.Key]*keyUse{},
-		rate:         queueRate{waiting: map[*Exec]bool{}},
+		rate:         queueRate{waiting: map[execList]bool{}},
 	}
 }
 
@@ -86,8 +86,8 @@ func (t *Throttle) Set(l Limits) {
 }
 
 func (t *Throttle) wakeStarved() {
-	for e := range t.starved {
-		e.retryIn(e.loop.clock.read(), 0)
+	for list := range t.starved {
+		list.wake()
 	}
 	clear(t.starved)
 }
@@ -123,7 +123,7 @@ func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Durati
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if paused := t.paused(); paused > 0 {
-		t.starved[a.list.exec] = true
+		t.starved[a.list] = true
 		return queueBlocks, min(paused, recheckInterval)
 	}
 	k := t.keys[a.key]
@@ -142,7 +142,7 @@ func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Durati
 		k.join(a.list)
 		return keyBlocks, recheckInterval
 	case t.limits.Concurrency > 0 && (t.inFlight >= t.share || t.now().After(t.shareEnds)):
-		t.starved[a.list.exec] = true
+		t.starved[a.list] = true
 		t.requestClaim()
 		return queueBlocks, recheckInterval
 	}

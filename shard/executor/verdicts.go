@@ -149,11 +149,10 @@ func (e *Exec) finish(p *proposal, o Outcome) {
 	}
 	if o.Results != nil {
 		e.toNotify = append(e.toNotify, p.queue)
+	} else {
+		e.retryListIn(p.queue, now, leaseRetry)
 	}
 	e.mu.Unlock()
-	if o.Results == nil {
-		e.retryIn(now, leaseRetry)
-	}
 	e.wake()
 }
 

@@ -130,5 +130,5 @@ func (e *Exec) panicked(log *slog.Logger, who string, p any) {
 	e.loop.stats.panics.Add(1)
 	log.Error("executor callback panicked", "shard", e.o.Shard, "callback", who,
 		"panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-	e.retryIn(e.loop.clock.read(), panicRetry)
+	e.retryAllIn(e.loop.clock.read(), panicRetry)
 }
