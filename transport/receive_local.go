@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	carillonv1 "github.com/carillon-timers/carillon/proto/carillon/v1"
 	"github.com/carillon-timers/carillon/raftfsm"
@@ -20,6 +21,8 @@ const (
 	// completionWait bounds the wait for the commit of at-most-once timers, so that a node responds before the gathering
 	// node gives up.
 	completionWait = settleTimeout / 2
+	// loadWait bounds the wait for due timers that are being read from disk, when a node has no others to give.
+	loadWait = 500 * time.Millisecond
 )
 
 // receiveLocal serves partWatch or partTake for the shards that this node leads.
@@ -35,11 +38,41 @@ func (s *Server) receiveLocal(
 	subs, unsubscribe := s.subscribeAll(r)
 	defer unsubscribe()
 	if part == partTake {
-		return &carillonv1.ReceiveResponse{Deliveries: s.takeReady(ctx, subs, int(r.Max))}, nil
+		return &carillonv1.ReceiveResponse{Deliveries: s.takeOrLoad(ctx, subs, r)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestedWait(r))
 	defer cancel()
-	return &carillonv1.ReceiveResponse{Ready: s.awaitReady(ctx, subs)}, nil
+	return &carillonv1.ReceiveResponse{Ready: s.hub.Loading(subs) || s.awaitReady(ctx, subs)}, nil
+}
+
+// takeOrLoad is takeReady. If all due timers are on disk it waits for their load, so that a caller that does not wait is
+// not told that there are none.
+func (s *Server) takeOrLoad(
+	ctx context.Context, subs []*hub.Subscriber, r *carillonv1.ReceiveRequest,
+) []*carillonv1.Delivery {
+	taken := s.takeReady(ctx, subs, int(r.Max))
+	if len(taken) > 0 {
+		return taken
+	}
+	loadCtx, cancel := context.WithTimeout(ctx, loadWait)
+	defer cancel()
+	for len(taken) == 0 && loadCtx.Err() == nil && s.awaitLoad(loadCtx, r) {
+		taken = s.takeReady(ctx, subs, int(r.Max))
+	}
+	return taken
+}
+
+// awaitLoad reports whether one of the queues may have ready timers, now or after a load that is under way.
+func (s *Server) awaitLoad(ctx context.Context, r *carillonv1.ReceiveRequest) bool {
+	watchers, unsubscribe := s.subscribeAll(r) // those that take must not keep the credit that a watch needs
+	defer unsubscribe()
+	var wait time.Duration
+	if s.hub.Loading(watchers) {
+		wait = loadWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	return s.awaitReady(ctx, watchers)
 }
 
 // subscribeAll subscribes to the queues of a request, in random order so that none is preferred. The subscribers share

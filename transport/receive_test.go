@@ -206,3 +206,30 @@ func TestReceiveCompletesNoMoreThanItsMax(t *testing.T) {
 		}
 	})
 }
+
+// A caller that does not wait must not be told that nothing is due while due timers are being read from disk.
+func TestReceiveWaitsForALoad(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h, source, queue := serve(t, testConfig(), &fakeBackend{}), fixture.NewSource(0), fixture.Queue("a")
+		source.Loading = true
+		h.server.hub.Ready(source, queue)
+		var callers sync.WaitGroup
+		for range 2 { // the second finds the load under way
+			callers.Go(func() {
+				if got, err := h.receive(t.Context(), 1, 0, "a"); len(got) != 1 {
+					t.Errorf("got %d timers, %v; want 1", len(got), err)
+				}
+			})
+			time.Sleep(loadWait / 3)
+		}
+		source.Add(h.server.hub, queue, 0, 2)
+		callers.Wait()
+
+		began := time.Now()
+		got, err := h.receive(t.Context(), 1, 0, "a")
+		if waited := time.Since(began); len(got) != 0 || err != nil || waited > 2*loadWait {
+			t.Errorf("with a disk that hangs: got %d timers and %v after %v", len(got), err, waited)
+		}
+	})
+}

@@ -3,7 +3,8 @@
 //
 // A due timer leaves the wheel (step.go) and waits in the ready list of its queue (ready.go). The Deliverer is told,
 // and calls Take when a consumer has credit (take.go). Take asks the queue's Throttle for a permit (throttle.go,
-// permits.go) and the Table for its verdict (verdicts.go), and starts the lease.
+// permits.go) and the Table for its verdict (verdicts.go), and starts the lease. A long backlog lies on disk, and a Take that
+// empties the ready list demands the next part of it (backlog.go).
 //
 // Invariants:
 //
@@ -20,11 +21,11 @@
 //  5. One goroutine at a time takes turns: the one that holds the baton. It calls nothing that may wait.
 //  6. Take, and the decision about a slot that leaves the wheel, read the table under Exec.mu. So an op that comes late
 //     finds a revision to compare (TestSlotUsedAgain).
-//  7. A list for which Take said Limited is reported ready again, even if it is empty by then or its shard no longer
-//     leads, because the lists of other shards wait for that.
+//  7. A list for which Take said Limited or Loading is reported ready again, even if it is empty by then or its shard
+//     no longer leads, because the lists of other shards wait for that.
 //
-// Goroutines: a Loop has its workers, which Run starts and waits for. Any goroutine may use Take, Lead, Follow, Stats
-// and the feed. Locks are taken in the order Loop.mu, wheelState.mu, Exec.mu, the table's own; callbacks run under none
+// Goroutines: a Loop has its workers, which Run starts and waits for. Any goroutine may use Take, Lead, Follow, Stats,
+// Offer and the feed. Locks are taken in the order Loop.mu, wheelState.mu, Exec.mu, the table's own; callbacks run under none
 // of them, except that Take calls LeaseHeld under Exec.mu. The feed is pushed to under the table's lock, and takes no lock
 // but its own.
 package executor

@@ -35,6 +35,8 @@ type Exec struct {
 	nextRetry atomic.Int64
 	// unblocked are the lists whose queue may be within its limits again, on their way from a Throttle to the baton holder.
 	unblocked mpsc.Queue[Queue]
+	// offers are the lanes that the table has offered, on their way to the baton holder.
+	offers mpsc.Queue[Queue]
 	// keyTurns are the key queues whose turn at their key has come, on their way from a Throttle to the baton holder.
 	keyTurns mpsc.Queue[keyTurn]
 	// permitted is how many permits there are, below, and awaited how many of them others may wait for.
@@ -63,6 +65,10 @@ type Exec struct {
 	slots  *slotTable
 	former []*slotTable
 	lists  map[Queue]*readyList
+	// backlogs are the lanes that may have timers due on disk; backlogsSwept is when those were last dropped that are no
+	// longer offered.
+	backlogs      map[Queue]*backlog
+	backlogsSwept time.Duration
 	// serial is that of the last entry that was put into a list.
 	serial uint32
 	// retries are the lists of which the Deliverer is to be told after a while.
@@ -77,7 +83,7 @@ type Exec struct {
 	// nobody waits.
 	proposing int
 	proposed  chan struct{}
-	// limited are the lists for which Take has said Limited, and of which the Deliverer has not been told since.
+	// limited are the lists for which Take has said Limited or Loading, and of which the Deliverer has not been told since.
 	limited map[Queue]bool
 	// toNotify has the queues of which the Deliverer is to be told.
 	toNotify []Queue
@@ -100,6 +106,8 @@ type wheelState struct {
 	ops       []raftfsm.Op
 	opsAt     int
 	drainedAt int64
+	// offered are the lanes of which the Deliverer is to be told. The ops that came before their offers are drained.
+	offered []Queue
 	// term is the term of Exec that the turns before have seen. drained says that the batch was drained after that.
 	term    uint64
 	drained bool
@@ -230,12 +238,13 @@ func (e *Exec) beginTerm() {
 	e.retryAt.Store(0)
 }
 
-// Waiting reports whether the queue's ready list holds anything. If not, the Deliverer is told when it does.
+// Waiting reports whether the queue's ready list holds anything, or timers of it may be due on disk. If not, the
+// Deliverer is told when that changes.
 func (e *Exec) Waiting(q Queue) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.lists[q]
-	return l != nil && !l.isEmpty()
+	return l != nil && !l.isEmpty() || e.backlogs[q] != nil
 }
 
 // wake makes the baton holder look at this shard. It is called under the table's lock, too.
@@ -361,6 +370,10 @@ func (e *Exec) forget(slot uint32, s *slotState) {
 	l.stale++
 	if l.isEmpty() {
 		e.dropList(l)
+		if e.backlogs[l.queue] != nil {
+			// A consumer may have left the list because its timers were blocked, and would not demand the next.
+			execList{exec: e, queue: l.queue}.wake()
+		}
 		return
 	}
 	l.dropStale(e.live)
@@ -375,8 +388,8 @@ func (e *Exec) dropList(l *readyList) {
 	delete(e.lists, l.queue)
 }
 
-// dropAllLists forgets all ready lists. Other shards may wait for the word that a limit is over, so that is still
-// given. The caller holds mu.
+// dropAllLists forgets all ready lists and backlogs. Other shards may wait for the word that a limit or a load is
+// over, so that is still given. The caller holds mu.
 func (e *Exec) dropAllLists() {
 	for _, l := range e.lists {
 		e.dropList(l)
@@ -384,6 +397,6 @@ func (e *Exec) dropAllLists() {
 	for q := range e.limited {
 		e.toNotify = append(e.toNotify, q)
 	}
-	e.retries = retries{}
+	e.backlogs, e.retries = nil, retries{}
 	e.nextRetry.Store(0)
 }

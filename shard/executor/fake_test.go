@@ -33,6 +33,7 @@ type fakeTable struct {
 	history []raftfsm.Record // what was dispatched, in order
 	keyUses map[string]int64
 	keep    bool // whether to keep the history
+	disk    fakeDisk
 }
 
 // dispatchedCount is how long the history is.
@@ -231,7 +232,7 @@ func (f *fakeTable) Describe(slots []uint32, out []raftfsm.DueInfo) []raftfsm.Du
 				Lease:      r.Retry.Lease,
 				Dispatched: f.handed[slot] == r.Revision,
 				Locked:     f.held[slot],
-				Header:     raftfsm.Header{Spawns: spawns(r), Expiry: r.Extra.GetExpiryMs()},
+				Header:     raftfsm.Header{Spawns: spawns(r), Expiry: r.Extra.GetExpiryMs(), Priority: queueOf(r).Priority},
 			}
 		}
 		out = append(out, info)

@@ -26,6 +26,9 @@ type leanTable struct {
 	due  []int64 // 0 for a free slot
 }
 
+func (*leanTable) Demand(raftfsm.Lane) bool          { return false }
+func (*leanTable) EachBacklog(func(raftfsm.Backlog)) {}
+
 const (
 	leanLease = 30_000
 	leanQueue = "q"

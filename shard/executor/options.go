@@ -65,6 +65,10 @@ type Table interface {
 	KeyUse(r *raftfsm.Record, key string, at, gap int64) *raftfsm.Command
 	// Locate appends a ref for each token: the slot of its timer, with revision 0 if the delivery is settled.
 	Locate(tokens []raftfsm.Token, out []raftfsm.Ref) []raftfsm.Ref
+	// EachBacklog visits the lanes that have timers which are due and in no ready list.
+	EachBacklog(visit func(raftfsm.Backlog))
+	// Demand reports whether timers of a lane are due on disk. If so, the table loads some and then calls Exec.Offer.
+	Demand(lane raftfsm.Lane) bool
 }
 
 // LoopOptions are the options of a loop.

@@ -19,6 +19,9 @@ type Taken struct {
 	// Limited is true if more is ready, but the queue is paused or at a limit that holds all its timers alike. The
 	// Source reports the list as ready again when that may be over, even if the list is empty by then.
 	Limited bool
+	// Loading is true if the list is empty, but its next timers are being read from disk. Lower priorities of the queue
+	// must wait for them. The Source reports the list as ready again within about a second, whatever happens.
+	Loading bool
 	// Refused are the routes for which timers wait because a Gate has refused them. The Source does not know when they
 	// open, so the caller must ask again then.
 	Refused []Route
@@ -44,8 +47,9 @@ type Source interface {
 
 // Deliverer learns that timers are ready; it calls Take when it has a consumer with credit, now or later.
 type Deliverer interface {
-	// Ready is called outside of all locks whenever timers were added to the queue's ready list and some are left, for
-	// one queue of one shard by one goroutine at a time. It does not wait for a consumer. It may call src.Take.
+	// Ready is called outside of all locks whenever timers were added to the queue's ready list and some are left, and
+	// now and then while the queue has timers due on disk. For one queue of one shard it is called by one goroutine at a
+	// time. It does not wait for a consumer. It may call src.Take.
 	Ready(src Source, q Queue)
 }
 
@@ -57,6 +61,15 @@ type Queue struct {
 
 // Stream is the queue whatever the priority.
 func (q Queue) Stream() Queue { return Queue{Namespace: q.Namespace, Name: q.Name} }
+
+// lane is the table's name for the timers of a ready list.
+func (q Queue) lane() raftfsm.Lane {
+	return raftfsm.Lane{Namespace: q.Namespace, Queue: q.Name, Priority: q.Priority}
+}
+
+func laneQueue(lane raftfsm.Lane) Queue {
+	return Queue{Namespace: lane.Namespace, Name: lane.Queue, Priority: lane.Priority}
+}
 
 // queueOf is the queue in whose ready list a timer waits, dueQueue the same for one that was described.
 func queueOf(r *raftfsm.Record) Queue {

@@ -32,6 +32,7 @@ func (e *Exec) step(now reading, w *work) {
 	switch {
 	case !leading:
 		e.retryAt.Store(0)
+		ws.offered = nil
 	case ws.caughtUp() && len(ws.former) == 0:
 		// A timer that is due since the batch was drained may come after one whose op is still in the feed.
 		now.millis = min(now.millis, ws.drainedAt)
@@ -76,6 +77,7 @@ func (e *Exec) applyOps(now reading, w *work) bool {
 	ws := &e.wheelState
 	if ws.opsAt == len(ws.ops) {
 		e.waiting.Store(0)
+		ws.offered = append(ws.offered, e.offers.Drain(nil)...) // first, so that the batch has what was loaded for them
 		ws.ops, ws.opsAt = e.feed.Drain(ws.ops), 0
 		ws.drained, ws.drainedAt = true, now.millis
 		if len(ws.ops) == 0 {
@@ -213,8 +215,15 @@ func (e *Exec) advance(now reading, term uint64, w *work) {
 	}
 	at := e.retryAt.Load()
 	retry := at > 0 && int64(now.since) >= at && e.retryAt.CompareAndSwap(at, 0)
-	if e.raiseLimit(never, term) || retry {
+	caughtUp := e.raiseLimit(never, term)
+	if caughtUp {
+		e.findBacklogs(now, term)
+	}
+	if caughtUp || retry {
 		e.markAllReady(term, w)
+	}
+	if len(ws.offered) > 0 {
+		e.markOffersReady(now, term, w)
 	}
 }
 
@@ -238,11 +247,16 @@ func (e *Exec) markAllReady(term uint64, w *work) {
 	if e.term != term {
 		return
 	}
+	for q := range e.backlogs { // first, so that a lower priority in memory does not overtake them
+		if e.lists[q] == nil {
+			w.ready = append(w.ready, task{exec: e, queue: q})
+		}
+	}
 	for _, l := range e.lists {
 		e.markReady(l, w)
 	}
 	for q := range e.limited {
-		if e.lists[q] == nil {
+		if !e.hasDue(q) {
 			w.ready = append(w.ready, task{exec: e, queue: q})
 		}
 	}

@@ -25,6 +25,8 @@ const (
 	stoppedEarly
 	// stoppedAtLimit: the queue is paused, at its concurrency, or at the delivery rate of its namespace.
 	stoppedAtLimit
+	// stoppedToLoad: the next timers are on their way from the disk.
+	stoppedToLoad
 )
 
 // takeResult is what a Take has found under the lock.
@@ -55,7 +57,7 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	r := e.takeAllowed(gate, q, max, now)
 	rearm = len(e.rearm) - rearm
 	switch r.stop {
-	case stoppedAtLimit:
+	case stoppedAtLimit, stoppedToLoad:
 		e.limited[q] = true
 	case stoppedEarly:
 		e.retryListIn(q, now, leaseRetry)
@@ -71,7 +73,12 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	if rearm > 0 {
 		e.wake()
 	}
-	taken := Taken{Deliveries: r.deliveries, Limited: r.stop == stoppedAtLimit, Refused: refused}
+	taken := Taken{
+		Deliveries: r.deliveries,
+		Limited:    r.stop == stoppedAtLimit,
+		Loading:    r.stop == stoppedToLoad,
+		Refused:    refused,
+	}
 	if len(commands) > 0 {
 		taken.Completion = e.propose(q, commands)
 	}
@@ -82,7 +89,7 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 // random time, so that no queue is always the first to ask.
 func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult {
 	allowed, limited := 0, false
-	if e.o.Limiter != nil && e.lists[q] != nil {
+	if e.o.Limiter != nil && e.hasDue(q) {
 		allowed, limited = e.o.Limiter.Allow(q.Namespace)
 	}
 	if !limited {
@@ -90,7 +97,7 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 	}
 	r := e.takeLocked(gate, q, min(max, allowed), now)
 	e.o.Limiter.Spend(q.Namespace, r.count)
-	if allowed < max && e.lists[q] != nil {
+	if allowed < max && e.hasDue(q) {
 		e.retryListIn(q, now, leaseRetry/2+rand.N(leaseRetry))
 		if r.count >= allowed {
 			r.stop = stoppedAtLimit
@@ -99,8 +106,24 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 	return r
 }
 
-// takeLocked dispatches up to max timers. The caller holds mu.
-func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) (r takeResult) {
+// takeLocked dispatches up to max timers, and demands more from the disk if it runs out of them. The caller holds mu.
+func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) takeResult {
+	r := e.takeListed(gate, q, max, now)
+	b := e.backlogs[q]
+	if b == nil {
+		return r
+	}
+	if r.count > 0 || len(e.buffers.commands) > 0 {
+		b.pause = 0
+	}
+	if r.count < max && e.lists[q] == nil {
+		r.stop = e.demand(q, b, now)
+	}
+	return r
+}
+
+// takeListed dispatches up to max timers of a ready list. The caller holds mu.
+func (e *Exec) takeListed(gate Gate, q Queue, max int, now reading) (r takeResult) {
 	l := e.lists[q]
 	if e.limit == 0 || l == nil {
 		return r

@@ -122,9 +122,8 @@ func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Durati
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if paused := t.paused(); paused > 0 {
-		t.starved[a.list] = true
-		return queueBlocks, min(paused, recheckInterval)
+	if wait := t.pauseWait(a); wait > 0 {
+		return queueBlocks, wait
 	}
 	k := t.keys[a.key]
 	if !a.earlierStart.IsZero() {
@@ -141,12 +140,8 @@ func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Durati
 	case t.keyFull(k):
 		k.join(a.list)
 		return keyBlocks, recheckInterval
-	case t.limits.Concurrency > 0 && (t.inFlight >= t.share || t.now().After(t.shareEnds)):
-		t.starved[a.list] = true
-		t.requestClaim()
-		return queueBlocks, recheckInterval
 	}
-	if wait := t.rateWait(a, now); wait > 0 {
+	if wait := t.permitWait(a, now); wait > 0 {
 		return queueBlocks, wait
 	}
 	if k != nil && !k.takeTurn(a, now) {
@@ -155,6 +150,40 @@ func (t *Throttle) admit(a permitRequest, now time.Time) (admission, time.Durati
 	t.useSlot(now)
 	t.acquire(a.key, now)
 	return admitted, 0
+}
+
+// queueWait is admit for a timer that is still on disk, and whose key is not known. It gives no permit. It says when to ask
+// again at the latest; 0 if the queue would let a delivery start. The Throttle may be nil.
+func (t *Throttle) queueWait(a permitRequest, now time.Time) time.Duration {
+	if t == nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if wait := t.pauseWait(a); wait > 0 {
+		return wait
+	}
+	return t.permitWait(a, now)
+}
+
+// pauseWait is when a request is to ask again because the queue is paused; 0 if it is not.
+func (t *Throttle) pauseWait(a permitRequest) time.Duration {
+	paused := t.paused()
+	if paused <= 0 {
+		return 0
+	}
+	t.starved[a.list] = true
+	return min(paused, recheckInterval)
+}
+
+// permitWait is when a request is to ask again because of the queue's concurrency or rate; 0 if both let it start.
+func (t *Throttle) permitWait(a permitRequest, now time.Time) time.Duration {
+	if t.limits.Concurrency > 0 && (t.inFlight >= t.share || t.now().After(t.shareEnds)) {
+		t.starved[a.list] = true
+		t.requestClaim()
+		return recheckInterval
+	}
+	return t.rateWait(a, now)
 }
 
 // leave notes that a ready list has no key queue for the key any more. The Throttle may be nil.

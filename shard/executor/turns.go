@@ -17,18 +17,35 @@ import (
 // reports ready again.
 //
 // A list whose timers a Gate has all refused is passed over until one of their routes is open, or it reports ready again.
+//
+// A list whose next timers are being loaded from disk leaves the ring until it reports ready again. Meanwhile the lower
+// priorities of its queue are not asked, on any shard. Other queues, as those of other namespaces at one host, go on.
 type Turns struct {
 	// lists holds each list that may have something or is being asked; ring has those that are not being asked, in
 	// turn.
 	lists map[listID]*turn
 	ring  []*turn
 	// asking counts the lists that are being asked, by priority.
-	asking [raftfsm.MaxPriority + 1]int
+	asking byPriority
 	share  fairShare
 	// limited has the queues (Queue.Stream) that are at a limit.
 	limited map[Queue]bool
+	// loading counts the lists that wait for the disk, by queue (Queue.Stream).
+	loading map[Queue]byPriority
 	// events counts what may have lifted a limit, so that a taker notices if that happened while it asked.
 	events uint64
+}
+
+// byPriority counts lists.
+type byPriority [raftfsm.MaxPriority + 1]int
+
+// highest is the highest priority that has a list; 0 if none has.
+func (counts *byPriority) highest() uint8 {
+	priority := uint8(raftfsm.MaxPriority)
+	for priority > 0 && counts[priority] == 0 {
+		priority--
+	}
+	return priority
 }
 
 // listID names one ready list.
@@ -42,6 +59,8 @@ type turn struct {
 	// asked is true while the list is being asked: it is not in the ring then. again is true if it became ready
 	// meanwhile.
 	asked, again bool
+	// loading is true while it waits for the disk. It is not in the ring then either.
+	loading bool
 	// refused are the routes that all its timers wait for; empty if it may have others.
 	refused []Route
 }
@@ -81,6 +100,9 @@ func (t *Turns) Ready(src Source, q Queue) bool {
 	case l.asked:
 		l.again = true
 		return wasLimited
+	case l.loading:
+		t.endLoading(l)
+		t.ring = slices.Insert(t.ring, 0, l) // it is still its turn
 	default:
 		l.refused = nil
 	}
@@ -89,18 +111,48 @@ func (t *Turns) Ready(src Source, q Queue) bool {
 
 func (t *Turns) isLimited(q Queue) bool { return len(t.limited) > 0 && t.limited[q.Stream()] }
 
+// isHeld reports whether a list must wait for a limit of its queue, or for a higher priority that is being loaded.
+func (t *Turns) isHeld(q Queue) bool {
+	if len(t.loading) > 0 {
+		if loading := t.loading[q.Stream()]; q.Priority < loading.highest() {
+			return true
+		}
+	}
+	return t.isLimited(q)
+}
+
+// Loading reports whether the next timers of a list are on their way from the disk. That list will report ready.
+func (t *Turns) Loading() bool { return len(t.loading) > 0 }
+
+func (t *Turns) beginLoading(l *turn) {
+	if t.loading == nil {
+		t.loading = map[Queue]byPriority{}
+	}
+	counts := t.loading[l.queue.Stream()]
+	counts[l.queue.Priority]++
+	t.loading[l.queue.Stream()] = counts
+	l.loading = true
+}
+
+func (t *Turns) endLoading(l *turn) {
+	counts := t.loading[l.queue.Stream()]
+	counts[l.queue.Priority]--
+	t.loading[l.queue.Stream()] = counts
+	if counts == (byPriority{}) {
+		delete(t.loading, l.queue.Stream())
+	}
+	l.loading = false
+}
+
 // Waiting reports whether a list is there to be asked. While a list of a higher priority is being asked, which may have
 // more, the others are not: its taker comes back for them, or wakes another.
 func (t *Turns) Waiting() bool { return t.WaitingAt(nil) }
 
 // WaitingAt is Waiting for the lists that may have something that a gate lets enter.
 func (t *Turns) WaitingAt(gate Gate) bool {
-	least := len(t.asking) - 1
-	for least > 0 && t.asking[least] == 0 {
-		least--
-	}
+	least := t.asking.highest()
 	return slices.ContainsFunc(t.ring, func(l *turn) bool {
-		return int(l.queue.Priority) >= least && !t.isLimited(l.queue) && l.isEligible(gate)
+		return l.queue.Priority >= least && !t.isHeld(l.queue) && l.isEligible(gate)
 	})
 }
 
@@ -113,12 +165,12 @@ func (t *Turns) Take(mu *sync.Mutex, most int) Taken { return t.TakeThrough(nil,
 
 // TakeThrough is Take for the timers that a gate lets enter. WaitingAt must be true.
 func (t *Turns) TakeThrough(gate Gate, mu *sync.Mutex, most int) (taken Taken) {
-	passedOver := false
+	passedOver := t.Loading()
 	next := t.share.choose(len(t.ring), func(i int) (uint8, bool) {
 		l := t.ring[i]
 		eligible := l.isEligible(gate)
 		passedOver = passedOver || !eligible
-		return l.queue.Priority, eligible && !t.isLimited(l.queue)
+		return l.queue.Priority, eligible && !t.isHeld(l.queue)
 	})
 	most = t.share.allows(next, most)
 	l, events := t.ring[next.index], t.events
@@ -136,6 +188,8 @@ func (t *Turns) TakeThrough(gate Gate, mu *sync.Mutex, most int) (taken Taken) {
 	}
 	hasMore := taken.Limited || taken.Count() >= most
 	switch {
+	case taken.Loading && !l.again:
+		t.beginLoading(l)
 	case taken.Limited && taken.Count() == 0:
 		t.ring = slices.Insert(t.ring, 0, l) // it is still its turn
 	case len(taken.Refused) > 0:
@@ -195,11 +249,17 @@ func (t *Turns) requeue(l *turn, hasMore bool) {
 func (t *Turns) Forget(shard uint32) {
 	t.events++
 	clear(t.limited)
-	t.ring = slices.DeleteFunc(t.ring, func(l *turn) bool {
-		if l.source.Shard() != shard {
-			return false
+	t.ring = slices.DeleteFunc(t.ring, func(l *turn) bool { return l.source.Shard() == shard })
+	for id, l := range t.lists {
+		switch {
+		case l.source.Shard() != shard:
+		case l.asked:
+			l.again = true // it must not begin to wait for a load whose end nobody reports
+		case l.loading:
+			t.endLoading(l)
+			delete(t.lists, id)
+		default:
+			delete(t.lists, id)
 		}
-		delete(t.lists, l.listID)
-		return true
-	})
+	}
 }

@@ -104,7 +104,7 @@ func (e *Exec) deliver(q Queue, log *slog.Logger) {
 
 // needsNotice reports whether a Take of the queue may find something, or the Deliverer waits for the end of a limit. The
 // caller holds mu.
-func (e *Exec) needsNotice(q Queue) bool { return e.lists[q] != nil || e.limited[q] }
+func (e *Exec) needsNotice(q Queue) bool { return e.hasDue(q) || e.limited[q] }
 
 // notify calls the Deliverer. If it panics nothing is lost: what is ready stays so, and it is told again in a while.
 func (e *Exec) notify(q Queue, log *slog.Logger) {

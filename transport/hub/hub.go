@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/carillon-timers/carillon/shard/executor"
@@ -129,6 +130,13 @@ func (h *Hub) Await(s *Subscriber) bool {
 		s.queue.waiting = append(s.queue.waiting, s)
 	}
 	return true
+}
+
+// Loading reports whether timers for one of the subscribers are on their way from the disk.
+func (h *Hub) Loading(subs []*Subscriber) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(subs, func(s *Subscriber) bool { return s.queue.ready.Loading() })
 }
 
 // queueLocked finds or creates a queue.

@@ -33,6 +33,9 @@ type table struct {
 	inFlight map[uint32]bool
 }
 
+func (*table) Demand(raftfsm.Lane) bool          { return false }
+func (*table) EachBacklog(func(raftfsm.Backlog)) {}
+
 func (t *table) arm(slot uint32, r *raftfsm.Record) {
 	t.slots[slot] = r
 	t.feed.PushN([]raftfsm.Op{{Slot: slot, Kind: raftfsm.Arm, When: wheel.Tick(r.NextDue)}})
