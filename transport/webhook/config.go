@@ -28,6 +28,8 @@ const (
 	MaxRedirects = 10
 	// MaxTotal bounds what all hosts together are sent at the same time, their unsettled answers included.
 	MaxTotal = 1024
+	// maxFailingTotal is the part of MaxTotal for hosts that do not respond. Each has one post, but there may be thousands.
+	maxFailingTotal = MaxTotal / 2
 	// With AutoConcurrency a host starts with InitialAutoConcurrency posts at the same time, and gets at most
 	// MaxAutoConcurrency.
 	InitialAutoConcurrency = 4

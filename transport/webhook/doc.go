@@ -10,7 +10,7 @@
 //   - A host has at most Config.Concurrency posts in flight, or MaxAutoConcurrency, and Config.Rate a second. All hosts
 //     share MaxTotal deliveries and then take turns.
 //   - A host that has not responded three times in a row gets one post at a time. After time-outs, paths that have not
-//     been slow may still have spare slots.
+//     been slow may still have spare slots. All such hosts together get half of MaxTotal, and then take turns.
 //   - A path is refused a slot only while the host has a post in flight, whose end dispatches again.
 //   - A post ends before its lease: after Config.Timeout, or a quarter of the lease (at most 1 s) before its end.
 //   - A post keeps its slot, and is not settled, until the body of its response has ended or it is given up.

@@ -26,6 +26,8 @@ type host struct {
 	timedOut bool
 	// waiting is true if it is in Poster.waitingHosts.
 	waiting bool
+	// waitingToProbe is true if it is in Poster.failingHosts.
+	waitingToProbe bool
 	// timer is set while it waits for its rate or for pausedUntil.
 	timer *time.Timer
 	// reviewing is true if reviewShares has set a timer.
@@ -56,7 +58,7 @@ func (p *Poster) countShares(h *host, now time.Time) {
 	if h.adaptive != nil {
 		s.limit = p.autoLimit(h)
 	}
-	switch failing := h.failures >= failingAfter; {
+	switch failing := h.failing(); {
 	case h.probing, failing && !h.timedOut:
 		s.limit, s.ceiling = 1, 1
 	case failing: // perhaps only one route hangs, so another may try a spare slot
@@ -122,7 +124,7 @@ func (p *Poster) sweep() {
 	defer p.mu.Unlock()
 	now := p.config.Monotonic()
 	for name, h := range p.hosts {
-		idle := h.active == 0 && h.ready.Idle() && !h.waiting && h.timer == nil
+		idle := h.active == 0 && h.ready.Idle() && !h.waitsForOthers() && h.timer == nil
 		if idle && now.After(h.pausedUntil) && now.Sub(h.lastUsed) > hostIdleTimeout {
 			delete(p.hosts, name)
 		}
@@ -150,7 +152,10 @@ func (p *Poster) Why(q executor.Queue) string {
 			h.name, h.pauseReason, p.config.Now().Add(h.pausedUntil.Sub(now)).UTC().Format(time.RFC3339))
 	case h.probing:
 		return fmt.Sprintf("%s answered %s: it gets one post at a time until it takes one", h.name, h.pauseReason)
-	case h.failures >= failingAfter:
+	case h.waitingToProbe && h.failing():
+		return fmt.Sprintf("%s has not answered %d times in a row: it takes turns with other such hosts at %d posts",
+			h.name, h.failures, maxFailingTotal)
+	case h.failing():
 		return fmt.Sprintf("%s has not answered %d times in a row: it gets one post at a time until it does", h.name, h.failures)
 	case h.waiting:
 		return fmt.Sprintf("%d posts are under way from this node, the most that it makes", p.active)
@@ -168,5 +173,13 @@ func (p *Poster) Why(q executor.Queue) string {
 	return fmt.Sprintf("%d posts to %s are under way from this node (--webhook-concurrency)", h.active, h.name)
 }
 
+// failing reports whether the host has stopped responding.
+func (h *host) failing() bool { return h.failures >= failingAfter }
+
+// waitsForOthers reports whether the host waits for a limit that all hosts share.
+func (h *host) waitsForOthers() bool { return h.waiting || h.waitingToProbe }
+
 // full reports whether timers wait for a post of the host to end.
-func (h *host) full() bool { return h.active > 0 && h.timer == nil && !h.waiting && h.ready.Waiting() }
+func (h *host) full() bool {
+	return h.active > 0 && h.timer == nil && !h.waitsForOthers() && h.ready.Waiting()
+}

@@ -211,5 +211,7 @@ type job struct {
 	due int64
 	// atMostOnce is true if the timer is at-most-once: it is settled already.
 	atMostOnce bool
-	trace      map[string]string // the headers that carry it on; touched by who posts
+	// toFailing is true if its host was failing when it got its slot.
+	toFailing bool
+	trace     map[string]string // the headers that carry it on; touched by who posts
 }

@@ -57,15 +57,17 @@ type Poster struct {
 
 	mu sync.Mutex
 	// What follows is guarded by mu.
-	stopping     bool                     // nothing more is taken
-	hosts        map[string]*host         // that have something, or had a while ago, by scheme, host and port
-	active       int                      // what was taken and is not settled, over all hosts
-	payloadBytes int                      // the moving average of their payloads
-	waitingHosts []*host                  // that could post if active were not at its limit
-	taking       int                      // the takes whose posts have not started yet
-	postingOnce  map[*job]bool            // the posts of at-most-once timers, until they are settled
-	stats        Stats                    // what is counted one by one
-	logLimiters  [outcomes + 1]logLimiter // the last lines about failures; the last class is what could not be settled
+	stopping      bool                     // nothing more is taken
+	hosts         map[string]*host         // that have something, or had a while ago, by scheme, host and port
+	active        int                      // what was taken and is not settled, over all hosts
+	payloadBytes  int                      // the moving average of their payloads
+	waitingHosts  []*host                  // that could post if active were not at its limit
+	activeFailing int                      // the part of active that is for hosts that were failing
+	failingHosts  []*host                  // that could post if activeFailing were not at its limit
+	taking        int                      // the takes whose posts have not started yet
+	postingOnce   map[*job]bool            // the posts of at-most-once timers, until they are settled
+	stats         Stats                    // what is counted one by one
+	logLimiters   [outcomes + 1]logLimiter // the last lines about failures; the last class is what could not be settled
 }
 
 // IsQueue reports whether a queue is that of a webhook's host.
@@ -205,6 +207,13 @@ func (p *Poster) capacity(h *host) (int, *gate) {
 		p.reviewShares(h)
 		return 0, nil
 	}
+	if h.failing() && p.activeFailing >= maxFailingTotal {
+		if !h.waitingToProbe {
+			h.waitingToProbe = true
+			p.failingHosts = append(p.failingHosts, h)
+		}
+		return 0, nil
+	}
 	if p.active >= MaxTotal {
 		if !h.waiting {
 			h.waiting = true
@@ -220,9 +229,19 @@ func (p *Poster) capacity(h *host) (int, *gate) {
 	return allowed, gate
 }
 
-// dispatchWaitingHosts dispatches for the hosts that wait for MaxTotal, as long as there is capacity. The caller holds
-// p.mu, which is released during each dispatch.
+// dispatchWaitingHosts dispatches for the hosts that wait for maxFailingTotal or MaxTotal, as long as there is
+// capacity. Failing hosts come first, or busy hosts could keep them from ever recovering. The caller holds p.mu, which is
+// released during each dispatch.
 func (p *Poster) dispatchWaitingHosts() {
+	for len(p.failingHosts) > 0 && p.activeFailing < maxFailingTotal && p.active < MaxTotal {
+		h := p.failingHosts[0]
+		p.failingHosts[0] = nil
+		p.failingHosts = p.failingHosts[1:]
+		h.waitingToProbe = false
+		p.mu.Unlock()
+		p.dispatch(h)
+		p.mu.Lock()
+	}
 	for len(p.waitingHosts) > 0 && p.active < MaxTotal {
 		h := p.waitingHosts[0]
 		p.waitingHosts[0] = nil
@@ -255,6 +274,10 @@ func (p *Poster) start(h *host, d executor.Delivery) {
 	j.route.occupy(j.began)
 	if h.adaptive != nil {
 		j.tickets = h.adaptive.started(j.route, h.active)
+	}
+	if h.failing() {
+		j.toFailing = true
+		p.activeFailing++
 	}
 	if j.atMostOnce {
 		p.postingOnce[j] = true
@@ -289,9 +312,12 @@ func (p *Poster) finishPost(j *job, outcome Outcome) {
 }
 
 // releaseSlot frees the place of a settled delivery among MaxTotal.
-func (p *Poster) releaseSlot() {
+func (p *Poster) releaseSlot(j *job) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if j.toFailing {
+		p.activeFailing--
+	}
 	p.active--
 	p.dispatchWaitingHosts()
 }

@@ -20,7 +20,7 @@ var settleBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
 // lease ends, after which the shard delivers the timer again. A retry after a success changes nothing, because the
 // token is stale then.
 func (p *Poster) settle(j *job, res result) {
-	defer p.releaseSlot()
+	defer p.releaseSlot(j)
 	if j.atMostOnce {
 		p.report(j, res)
 		return

@@ -38,7 +38,7 @@ func (p *Poster) Stats() Stats {
 	for o := range outcomes {
 		s.Took[o] = p.took[o].Snapshot()
 	}
-	s.Hosts, s.Waiting, s.Active = len(p.hosts), len(p.waitingHosts), p.active
+	s.Hosts, s.Waiting, s.Active = len(p.hosts), len(p.waitingHosts)+len(p.failingHosts), p.active
 	for _, h := range p.hosts {
 		p.countShares(h, p.config.Monotonic())
 		s.Concurrency = max(s.Concurrency, h.shares.limit)
@@ -46,7 +46,7 @@ func (p *Poster) Stats() Stats {
 		if h.full() {
 			s.Full++
 		}
-		if h.failures >= failingAfter {
+		if h.failing() {
 			s.Failing++
 		}
 		switch {
