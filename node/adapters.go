@@ -123,6 +123,18 @@ func (n *Node) localShard(id int) router.Shard {
 	return nil
 }
 
+// backlogBefore asks the shard of a timer, if that is open here.
+func (n *Node) backlogBefore(timer *raftfsm.Record) int64 {
+	layout := n.router.Layout()
+	if layout.Count == 0 {
+		return 0
+	}
+	if open := n.replicas.Shard(layout.ShardOf(timer.Namespace, timer.ID)); open != nil {
+		return open.BacklogBefore(timer)
+	}
+	return 0
+}
+
 // shardStatuses iterates over the open shards.
 func (n *Node) shardStatuses(yield func(int, shard.Status) bool) {
 	for id, open := range n.replicas.OpenShards() {

@@ -121,6 +121,7 @@ func (n *Node) buildDelivery() {
 			n.limits.QuotaWaitReason,
 			n.recurring.WaitReason,
 		},
+		Backlog: n.backlogBefore,
 	})
 	n.deadlines = deadlines.New(deadlines.Config{CommitTimeout: n.peers.CommitTimeout()}, deadlines.Deps{
 		Shards: func() map[int]deadlines.Shard {

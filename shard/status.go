@@ -64,6 +64,9 @@ func (s *Shard) Depths(namespace string, of func(executor.Queue) *logv1.QueueDep
 	}
 }
 
+// BacklogBefore is that of executor.Exec.
+func (s *Shard) BacklogBefore(timer *raftfsm.Record) int64 { return s.exec.BacklogBefore(timer) }
+
 // QueueUsedAt is that of raftfsm.FSM.
 func (s *Shard) QueueUsedAt(namespace, queue string) int64 {
 	return s.fsm.QueueUsedAt(namespace, queue)

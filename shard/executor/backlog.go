@@ -71,10 +71,15 @@ func (e *Exec) markOffersReady(now reading, term uint64, w *work) {
 		e.noteOffer(q, now)
 		w.ready = append(w.ready, task{exec: e, queue: q})
 	}
+}
+
+// sweepBacklogs now and then forgets the lanes that are no longer offered, as those of queues that were emptied by cancels.
+func (e *Exec) sweepBacklogs(now reading) {
 	if now.since-e.backlogsSwept > offerLasts {
 		e.backlogsSwept = now.since
 		maps.DeleteFunc(e.backlogs, func(_ Queue, b *backlog) bool { return now.since-b.offeredAt > offerLasts })
 	}
+	e.backlogged.Store(len(e.backlogs) > 0)
 }
 
 // findBacklogs begins a term, which has missed the offers before it. The baton holder calls it, without mu.
@@ -94,8 +99,33 @@ func (e *Exec) noteOffer(q Queue, now reading) {
 		}
 		b = &backlog{}
 		e.backlogs[q] = b
+		e.backlogged.Store(true)
 	}
 	b.offeredAt, b.awaitsOffer = now.since, false
+}
+
+// eachBacklog is Table.EachBacklog if the shard leads. The caller need not hold mu.
+func (e *Exec) eachBacklog(visit func(raftfsm.Backlog)) {
+	if e.leads.Load() {
+		e.o.Table.EachBacklog(visit)
+	}
+}
+
+// BacklogBefore counts the timers of the backlog on disk that a due timer is part of, or waits behind; 0 if there is none.
+func (e *Exec) BacklogBefore(timer *raftfsm.Record) (timers int64) {
+	q := queueOf(timer)
+	e.mu.Lock()
+	offered := e.backlogs[q] != nil
+	e.mu.Unlock()
+	if !offered {
+		return 0
+	}
+	e.eachBacklog(func(b raftfsm.Backlog) {
+		if b.Lane == q.lane() && b.Due <= timer.NextDue {
+			timers = b.Timers
+		}
+	})
+	return timers
 }
 
 // hasDue reports whether a queue may have due timers, in its ready list or on disk.
@@ -105,10 +135,6 @@ func (e *Exec) hasDue(q Queue) bool { return e.lists[q] != nil || e.backlogs[q] 
 func (e *Exec) demand(q Queue, b *backlog, now reading) takeStop {
 	request := permitRequest{list: execList{exec: e, queue: q}, tookOver: e.loop.clock.instant(e.tookOver), backlog: 1}
 	if wait := e.throttleOf(q).queueWait(request, e.loop.clock.instant(now.since)); wait > 0 {
-		if now.since-b.offeredAt > offerLasts {
-			delete(e.backlogs, q) // its timers were cancelled, say, while it was paused
-			return notStopped
-		}
 		e.retryListIn(q, now, wait)
 		return stoppedAtLimit
 	}

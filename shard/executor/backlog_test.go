@@ -348,3 +348,26 @@ func TestAQueueAtItsLimitCostsOtherQueuesNothing(t *testing.T) {
 			len(c.told), c.told[q("q")])
 	}
 }
+
+func TestReportsCountTheBacklogOnDisk(t *testing.T) {
+	t.Parallel()
+	c := newConsumer(t)
+	began := c.millis()
+	c.backlogOnDisk(Queue{Namespace: "default", Name: "q", Priority: 1}, 5)
+	c.pass(time.Minute)
+	c.scheduleDue(q("q"), 2, "")
+	c.settle()
+	if s := c.exec.Stats(); s.Ready != 7 || s.Overdue != 7 || s.OldestDue != began {
+		t.Errorf("%d are ready and %d overdue, since %d; want 7 since %d", s.Ready, s.Overdue, s.OldestDue, began)
+	}
+	var depth logv1.QueueDepth
+	c.exec.Depths("other", func(Queue) *logv1.QueueDepth { return &depth })
+	c.exec.Depths("default", func(Queue) *logv1.QueueDepth { return &depth })
+	if depth.Ready != 7 || depth.OverdueMs != time.Minute.Milliseconds() {
+		t.Errorf("the queue has %d ready, for %d ms; want 7 for a minute", depth.Ready, depth.OverdueMs)
+	}
+	c.exec.Follow()
+	if s := c.exec.Stats(); s.Overdue != 0 {
+		t.Errorf("a follower has %d overdue timers", s.Overdue)
+	}
+}

@@ -185,6 +185,8 @@ func (e *Exec) soonest(ops []raftfsm.Op) int64 {
 		switch op := &ops[i]; {
 		case op.Kind == raftfsm.Reset || e.Throttled():
 			return 0
+		case op.Kind == raftfsm.Disarm && e.backlogged.Load():
+			return 0 // A ready timer may have been spilled, and counts twice until the loop has looked.
 		case op.Kind == raftfsm.Arm && leads:
 			at = min(at, int64(op.When))
 		}

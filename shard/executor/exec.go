@@ -26,6 +26,8 @@ type Exec struct {
 	// or is about to be.
 	waiting atomic.Int64
 	leads   atomic.Bool
+	// backlogged is true while there may be backlogs, below.
+	backlogged atomic.Bool
 	// firing is the quick answer to whether Take may dispatch anything: limit > 0, below.
 	firing atomic.Bool
 	// retryAt is when the baton holder is to tell the Deliverer of all that is ready, because a dispatch was refused
@@ -147,14 +149,14 @@ type execCounters struct {
 type ExecStats struct {
 	// Armed is the number of slots in the wheel. OpsWaiting is a lower bound of the ops that are not applied to it yet.
 	Armed, OpsWaiting int
-	// Ready counts the timers in ready lists, Locked those that a command in flight keeps back, InFlight those that are
-	// dispatched and whose lease has not been settled.
+	// Ready counts the timers in ready lists and in the backlogs behind them, Locked those that a command in flight keeps
+	// back, InFlight those that are dispatched and whose lease has not been settled.
 	Ready, Locked, InFlight int
 	// Overdue counts what is due and was not dispatched: ready and locked. CatchingUp says that a new leader is still
 	// taking out of its wheel what fell due before; that is not counted yet.
 	Overdue    int
 	CatchingUp bool
-	// OldestDue is the due time of what has waited longest in a ready list, Unix milliseconds; 0 if nothing waits.
+	// OldestDue is the due time of the oldest of the ready timers, Unix milliseconds; 0 if nothing waits.
 	OldestDue int64
 	// Fired counts dispatches, Redelivered those of them that were not a first delivery.
 	Fired, Redelivered uint64
@@ -268,21 +270,43 @@ func (e *Exec) Stats() ExecStats {
 		WheelLate:    e.stats.wheelLate.Snapshot(),
 		DispatchLate: e.stats.dispatchLate.Snapshot(),
 	}
+	noteDue := func(due int64) {
+		if due > 0 && (s.OldestDue == 0 || due < s.OldestDue) {
+			s.OldestDue = due
+		}
+	}
+	e.eachBacklog(func(b raftfsm.Backlog) {
+		s.Ready += int(b.Timers)
+		if e.o.TestClock == nil {
+			noteDue(b.Due)
+		}
+	})
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	s.Ready, s.Locked, s.InFlight = e.slots.count[stateReady], e.slots.count[stateLocked], e.slots.count[stateInFlight]
+	s.Ready += e.slots.count[stateReady]
+	s.Locked, s.InFlight = e.slots.count[stateLocked], e.slots.count[stateInFlight]
 	s.Overdue = s.Ready + s.Locked
 	s.CatchingUp = e.leading && e.limit != never
 	for _, l := range e.lists {
-		if due := e.oldest(l); due > 0 && (s.OldestDue == 0 || due < s.OldestDue) {
-			s.OldestDue = due
-		}
+		noteDue(e.oldest(l))
 	}
 	return s
 }
 
-// Depths adds what is ready and out in the queues of a namespace, or of all if none is named.
+// Depths adds what is ready, in memory or on disk, and what is in flight in the queues of a namespace, or of all if none
+// is named.
 func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth) {
+	var backlogs []raftfsm.Backlog
+	e.eachBacklog(func(b raftfsm.Backlog) {
+		if namespace == "" || namespace == b.Namespace {
+			backlogs = append(backlogs, b)
+		}
+	})
+	for _, b := range backlogs { // outside of the table's lock
+		d := of(laneQueue(b.Lane).Stream())
+		d.Ready += b.Timers
+		d.OverdueMs = max(d.OverdueMs, e.microsIn(b.Namespace, e.loop.clock.read())/1000-b.Due)
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := e.loop.clock.read().millis

@@ -57,6 +57,9 @@ func (e *Exec) drainSignals(now reading, w *work) (term uint64, leading bool, ea
 		w.ready = append(w.ready, task{exec: e, queue: q})
 	}
 	ws.busy = e.markRetriesReady(now, w)
+	if e.backlogged.Load() {
+		e.sweepBacklogs(now)
+	}
 	ws.turns = e.keyTurns.Drain(ws.turns)
 	for _, turn := range ws.turns {
 		if l := e.lists[turn.queue]; l != nil && l.byKey[turn.key] != nil {

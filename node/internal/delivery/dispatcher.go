@@ -1,6 +1,10 @@
 package delivery
 
 import (
+	"fmt"
+	"strings"
+
+	"github.com/carillon-timers/carillon/proto/input"
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/shard/executor"
 	"github.com/carillon-timers/carillon/transport/webhook"
@@ -24,6 +28,8 @@ type DispatcherDeps struct {
 	// Holds are the limits that can hold a due timer back before any consumer sees it. Each says why it does so, or
 	// returns the empty string. The first reason is the one that clients get.
 	Holds []func(*raftfsm.Record) string
+	// Backlog counts the timers of the backlog on disk that a due timer is part of, or waits behind; 0 if there is none.
+	Backlog func(*raftfsm.Record) int64
 }
 
 // Dispatcher gives each queue to its Deliverer. It is the executor.Deliverer of all shards of a node.
@@ -59,6 +65,19 @@ func (d *Dispatcher) WaitReason(status raftfsm.Status) string {
 	if status.State != raftfsm.Pending || timer.NextDue > d.deps.TimeOf(timer.Namespace) {
 		return ""
 	}
+	var reasons []string
+	if reason := d.holdReason(timer); reason != "" {
+		reasons = append(reasons, reason)
+	}
+	if timers := d.deps.Backlog(timer); timers > 0 {
+		reasons = append(reasons, fmt.Sprintf("its queue has a backlog of %s on disk in this shard, which is delivered in order",
+			input.Count(timers, "timer")))
+	}
+	return strings.Join(reasons, "; ")
+}
+
+// holdReason names the limit or the consumer that a due timer waits for; empty if there is none.
+func (d *Dispatcher) holdReason(timer *raftfsm.Record) string {
 	for _, hold := range d.deps.Holds {
 		if reason := hold(timer); reason != "" {
 			return reason

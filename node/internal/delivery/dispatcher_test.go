@@ -51,6 +51,7 @@ func TestWhyADueTimerWaits(t *testing.T) {
 		Webhooks: &fakeDeliverer{reason: "the host is busy"},
 		TimeOf:   func(string) int64 { return now },
 		Holds:    []func(*raftfsm.Record) string{holdQueues("paused", "a"), holdQueues("over quota", "a", "b")},
+		Backlog:  func(timer *raftfsm.Record) int64 { return map[string]int64{"long": 12}[timer.Queue] },
 	})
 	for _, test := range []struct {
 		state raftfsm.State
@@ -62,6 +63,8 @@ func TestWhyADueTimerWaits(t *testing.T) {
 		{raftfsm.Pending, now, "b", "over quota"},
 		{raftfsm.Pending, now, "c", "no worker"},
 		{raftfsm.Pending, now, hookQueue, "the host is busy"},
+		{raftfsm.Pending, now, "long",
+			"no worker; its queue has a backlog of 12 timers on disk in this shard, which is delivered in order"},
 		{raftfsm.Pending, now + 1, "a", ""},
 		{raftfsm.Firing, now, "a", ""},
 	} {

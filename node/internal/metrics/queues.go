@@ -46,7 +46,7 @@ type queueStats struct {
 func queueTable(q *queueStats) table {
 	var t table
 	t.add("queue_ready", q.ready,
-		"Due timers that wait for delivery, on the shards that this node leads. "+
+		"Due timers that wait for delivery, in memory or on disk, on the shards that this node leads. "+
 			"The 50 largest queues are named, and the rest are summed up as other.")
 	t.add("queue_in_flight", q.inFlight, "Deliveries that wait for an ack or nack.")
 	t.add("queue_overdue_seconds", q.overdue, "How long the oldest due timer has been waiting.")

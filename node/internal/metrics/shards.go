@@ -57,7 +57,7 @@ func openShardTable(s *shard.Status, now time.Time) table {
 	t.add("shard_finished_timers", s.State.Finished, "Finished timers that are still retained.")
 	t.add("shard_remembered_requests", s.State.Requests, "Request IDs retained for deduplication.")
 	t.add("shard_overdue_timers", s.Overdue, "Timers that are due but not yet dispatched (leader only).")
-	t.add("shard_ready_timers", s.Executor.Ready, "Due timers that wait for a consumer (leader only).")
+	t.add("shard_ready_timers", s.Executor.Ready, "Due timers that wait for a consumer, in memory or on disk (leader only).")
 	t.add("shard_out_deliveries", s.Executor.InFlight,
 		"Deliveries in flight: dispatched, but not yet acked or nacked (leader only).")
 	t.add("shard_ops_waiting", s.Executor.OpsWaiting, "Changes that the timing wheel has not processed yet.")
