@@ -124,7 +124,11 @@ func (f *FSM) Demand(key Lane) bool {
 	defer f.mu.Unlock()
 	c := &f.s.far
 	l := c.lanes[key.key()]
-	if l == nil || f.poison != nil || l.next.wake > f.leader.nowIn(key.Namespace) {
+	if l == nil || f.poison != nil {
+		return false
+	}
+	if l.next.wake > f.leader.nowIn(key.Namespace) {
+		l.offerAt, l.offerEvery = 0, 0 // the consumer leaves, and the next backlog may begin before the next review
 		return false
 	}
 	l.demanded = true
