@@ -20,8 +20,12 @@ func (s *Shard) farOptions() raftfsm.FarOptions {
 		Horizon:    s.d.Mover.Horizon().Milliseconds(),
 		Failed:     s.failFar,
 		WakeLoader: s.d.Mover.WakeLoader,
+		Offer:      s.exec.Offer,
 	}
 }
+
+// hasTimersOnDisk takes no lock.
+func (s *Shard) hasTimersOnDisk() bool { return s.member != nil && s.member.HasTimersOnDisk() }
 
 // failFar stops a replica that cannot read its far timers. Its snapshots share the files of the store, so after damage
 // it needs the snapshot of another replica.
@@ -54,7 +58,7 @@ func (s *Shard) checkRead() error {
 
 // ReadSizes implements group.Reader.
 func (m machine) ReadSizes(cmds []*raftfsm.Command) []int {
-	if m.s.member == nil || !m.s.member.HasTimersOnDisk() {
+	if !m.s.hasTimersOnDisk() {
 		return nil // most shards have none, and their calls need not wait for the table's lock
 	}
 	return m.s.fsm.ReadSizes(cmds)

@@ -111,6 +111,7 @@ func Open(c Config, d Deps) (*Shard, error) {
 		TestClock: d.TestClock,
 		LeaseHeld: s.Holds,
 		Settle:    s.proposeForExecutor,
+		OnDisk:    s.hasTimersOnDisk,
 	})
 	rules := newRules(s.log, d.Zones, d.Calendar)
 	rules.calendarsLoaded = d.CalendarsLoaded

@@ -12,7 +12,7 @@ import (
 // more. It says Loading, which keeps lower priorities back, and the table offers the lane again when it has loaded.
 //
 // So timers are loaded no faster than consumers take them. A list that waits for a key, a route or a limit demands nothing.
-// A lane that was never offered costs a Take one look into an empty map.
+// A shard without timers on disk never asks its table.
 //
 // The caller of all that is not exported here holds the Exec's mu, unless a comment says otherwise.
 
@@ -24,6 +24,8 @@ const (
 	firstDemandPause = time.Millisecond
 	// offerLasts is when a lane is forgotten that is not offered again. The table repeats an offer every 30 seconds.
 	offerLasts = 90 * time.Second
+	// countLasts is how long BacklogBefore goes by one count of all lanes. Thousands of missed deadlines may ask at once.
+	countLasts = 250 * time.Millisecond
 )
 
 // backlog is what is known of a lane that has timers due on disk. Its times are on the loop's monotonic clock.
@@ -35,6 +37,9 @@ type backlog struct {
 	pause time.Duration
 	// emptySince is when consumers began to find the list empty.
 	emptySince time.Duration
+	// timers and firstDue are those of raftfsm.Backlog, as BacklogBefore has them until recountAt.
+	timers, firstDue int64
+	recountAt        time.Duration
 }
 
 // nextDemand is when the table may be asked again. An offer that does not come is asked for anew.
@@ -91,7 +96,8 @@ func (e *Exec) findBacklogs(now reading, term uint64) {
 	}
 }
 
-func (e *Exec) noteOffer(q Queue, now reading) {
+// noteOffer returns the backlog of a lane, which may be new.
+func (e *Exec) noteOffer(q Queue, now reading) *backlog {
 	b := e.backlogs[q]
 	if b == nil {
 		if e.backlogs == nil {
@@ -102,6 +108,7 @@ func (e *Exec) noteOffer(q Queue, now reading) {
 		e.backlogged.Store(true)
 	}
 	b.offeredAt, b.awaitsOffer = now.since, false
+	return b
 }
 
 // eachBacklog is Table.EachBacklog if the shard leads. The caller need not hold mu.
@@ -112,24 +119,43 @@ func (e *Exec) eachBacklog(visit func(raftfsm.Backlog)) {
 }
 
 // BacklogBefore counts the timers of the backlog on disk that a due timer is part of, or waits behind; 0 if there is none.
-func (e *Exec) BacklogBefore(timer *raftfsm.Record) (timers int64) {
-	q := queueOf(timer)
+func (e *Exec) BacklogBefore(timer *raftfsm.Record) int64 {
 	e.mu.Lock()
-	offered := e.backlogs[q] != nil
-	e.mu.Unlock()
-	if !offered {
+	defer e.mu.Unlock()
+	b := e.backlogs[queueOf(timer)]
+	if b == nil {
 		return 0
 	}
-	e.eachBacklog(func(b raftfsm.Backlog) {
-		if b.Lane == q.lane() && b.Due <= timer.NextDue {
-			timers = b.Timers
+	if now := e.loop.clock.read(); now.since >= b.recountAt {
+		for _, other := range e.backlogs {
+			other.timers, other.recountAt = 0, now.since+countLasts
 		}
-	})
-	return timers
+		e.o.Table.EachBacklog(func(counted raftfsm.Backlog) {
+			if other := e.backlogs[laneQueue(counted.Lane)]; other != nil {
+				other.timers, other.firstDue = counted.Timers, counted.Due
+			}
+		})
+	}
+	if timer.NextDue < b.firstDue {
+		return 0
+	}
+	return b.timers
 }
 
 // hasDue reports whether a queue may have due timers, in its ready list or on disk.
 func (e *Exec) hasDue(q Queue) bool { return e.lists[q] != nil || e.backlogs[q] != nil }
+
+// demandUnoffered asks for the next timers of a lane whose head has run out before the first offer, and returns nil if it
+// has none. Until that offer, lower priorities would overtake it. It asks for no permit, which a queue without a backlog
+// must not claim, so a queue at its limit gets this one load.
+func (e *Exec) demandUnoffered(q Queue, now reading) *backlog {
+	if e.limit != never || e.throttleOf(q).Paused() || !e.o.Table.Demand(q.lane()) {
+		return nil
+	}
+	b := e.noteOffer(q, now)
+	b.demandedAt, b.emptySince, b.awaitsOffer = now.since, now.since, true
+	return b
+}
 
 // demand asks for the next timers of a lane whose ready list is empty, for a consumer that has credit left.
 func (e *Exec) demand(q Queue, b *backlog, now reading) takeStop {

@@ -272,6 +272,19 @@ func TestALowerPriorityWaitsForALoadButNotForEver(t *testing.T) {
 	}
 }
 
+func TestAHeadThatRunsOutBeforeTheFirstOfferIsNotOvertaken(t *testing.T) {
+	t.Parallel()
+	c := newConsumer(t)
+	c.exec.o.OnDisk = func() bool { return true }
+	queue := Queue{Namespace: "default", Name: "q", Priority: 5}
+	high, low := c.scheduleDue(queue, 4, ""), c.scheduleDue(q("q"), 2, "")
+	c.table.spill(high[2:]...)
+	c.wantTaken(10, high[:2])
+	c.wantDemands(1)
+	c.load(queue, 2)
+	c.wantTaken(10, slices.Concat(high[2:], low))
+}
+
 func TestANewLeaderFindsTheBacklogsThatWereOfferedBefore(t *testing.T) {
 	t.Parallel()
 	c := newConsumer(t)

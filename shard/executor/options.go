@@ -98,6 +98,8 @@ type Options struct {
 	// LeaseHeld reports whether the leader may fire: it heard of a quorum within its lease. It must be quick, and Take
 	// calls it under the executor's lock. Default: always.
 	LeaseHeld func() bool
+	// OnDisk reports whether the table may have timers on disk. It must take no lock. Default: it has none.
+	OnDisk func() bool
 	// Limiter bounds what is dispatched; may be nil.
 	Limiter Limiter
 	// TestClock is that of raftfsm.Options. Only lateness is measured by it.
@@ -152,6 +154,9 @@ func (o LoopOptions) withDefaults() LoopOptions {
 func (o Options) withDefaults() Options {
 	if o.LeaseHeld == nil {
 		o.LeaseHeld = func() bool { return true }
+	}
+	if o.OnDisk == nil {
+		o.OnDisk = func() bool { return false }
 	}
 	if o.Settle == nil {
 		o.Settle = func([]*raftfsm.Command, func(Outcome)) bool { return false }

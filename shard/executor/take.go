@@ -109,14 +109,18 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 // takeLocked dispatches up to max timers, and demands more from the disk if it runs out of them. The caller holds mu.
 func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) takeResult {
 	r := e.takeListed(gate, q, max, now)
+	ranOut := r.count < max && e.lists[q] == nil
 	b := e.backlogs[q]
+	if b == nil && ranOut && e.o.OnDisk() {
+		b = e.demandUnoffered(q, now)
+	}
 	if b == nil {
 		return r
 	}
 	if r.count > 0 || len(e.buffers.commands) > 0 {
 		b.pause = 0
 	}
-	if r.count < max && e.lists[q] == nil {
+	if ranOut {
 		r.stop = e.demand(q, b, now)
 	}
 	return r
