@@ -255,15 +255,21 @@ func observe(t testing.TB, f *FSM, from int64) (lines []string) {
 	for _, line := range slices.Sorted(messageTexts(usage)) {
 		add("usage %s", line)
 	}
-	depths := map[string]int64{}
-	f.EachQueue(DefaultNamespace, func(queue string, timers, _ int64) { depths[queue] += timers })
-	add("queues %v", depths)
+	depths, letters, healths := map[string]int64{}, map[string]int64{}, map[string]QueueHealth{}
+	f.EachQueue(DefaultNamespace, func(queue string, timers, dead int64) { depths[queue] += timers; letters[queue] += dead })
+	f.EachUnhealthyQueue(DefaultNamespace, func(_, queue string, health QueueHealth) { healths[queue] = health })
+	add("queues %v, letters %v, health %v", depths, letters, healths)
+	newest := f.List(ListQuery{Dead: true, Limit: 4, ByTime: &logv1.ByTime{GroupErrors: true}})
+	add("the newest of %d letters are %v, in %d groups", newest.Count, ids(newest), len(newest.Groups))
 	for _, q := range []ListQuery{
 		{},
 		{Limit: 7, ScanLimit: 11},
 		{Prefix: "t1", Bytes: 300},
 		{Filter: &logv1.Filter{Queue: "q", HasFrom: true, FromMs: from + 100, States: []uint32{uint32(Paused)}}},
 		{Filter: &logv1.Filter{Recurring: true}},
+		{Filter: &logv1.Filter{Failing: true}},
+		{Dead: true, Limit: 3},
+		{Dead: true, Filter: &logv1.Filter{Queue: "q", OfLetters: true, HasFrom: true, FromMs: from - 300}},
 	} {
 		for more := true; more; {
 			page := f.List(q)
@@ -278,6 +284,8 @@ func observe(t testing.TB, f *FSM, from int64) (lines []string) {
 		nil,
 		{Queue: "q", States: []uint32{uint32(Pending)}},
 		{Recurring: true},
+		{Failing: true},
+		{Failing: true, Missed: true, Recurring: true},
 		{HasFrom: true, FromMs: from + 60, HasBefore: true, BeforeMs: from + 150},
 	} {
 		lines = append(lines, answers(f, ListQuery{Filter: filter, Limit: 5, ScanLimit: 20}, nil)...)

@@ -145,7 +145,9 @@ func (r *farRun) finishSnapshot() {
 	if r.waiting == nil {
 		return
 	}
-	restored := newReplica(r.T, r.c.f.o)
+	o := r.c.f.o
+	o.Far.HasRoom = func(int64) bool { return r.rng.IntN(2) == 0 }
+	restored := newReplica(r.T, o)
 	defer restored.f.Close()
 	if err := restored.f.Restore(persist(r.T, r.waiting)); err != nil {
 		r.Fatal(err)

@@ -99,6 +99,9 @@ type FarOptions struct {
 	// be nil.
 	WakeLoader func()
 	Offer      func(Lane)
+	// HasRoom reports whether the timers of a snapshot that is being read, which take so many bytes so far, may take more. It
+	// is told 0 when the reading has ended. It is called without the lock. May be nil.
+	HasRoom func(held int64) bool
 }
 
 // Rules computes the due times of recurring timers. Only a leader asks, in Prepare and Dispatch, so replicas need not

@@ -273,16 +273,17 @@ func (d *snapshotLoader) closeFar() error {
 	return nil
 }
 
-// openCheckpoint gives a state that was read from a snapshot its store. The reader knows where the checkpoint is.
-func (s *state) openCheckpoint(from io.Reader, stores farstore.Stores) (err error) {
-	if s.far.timers == 0 {
+// openCheckpoint gives the state its store, unless it has one or needs none. The reader knows where the checkpoint is.
+func (d *snapshotLoader) openCheckpoint() (err error) {
+	s, stores := d.s, d.o.Far.Stores
+	if s.far.timers == 0 || s.far.store != nil {
 		return nil
 	}
 	if stores == nil {
 		return fmt.Errorf("the snapshot has %d timers on disk, and this replica has no store for them: %w",
 			s.far.timers, ErrUnsupported)
 	}
-	attached, ok := from.(interface{ AttachedDir() string })
+	attached, ok := d.from.(interface{ AttachedDir() string })
 	if !ok {
 		return fmt.Errorf("the files with %d timers of the snapshot are missing: %w", s.far.timers, ErrCorrupt)
 	}

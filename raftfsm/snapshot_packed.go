@@ -154,6 +154,9 @@ func (d *snapshotLoader) packed(kind byte, body []byte) error {
 		s.table.addProfile(profileOf(body))
 		return nil
 	case kindTimers:
+		if d.isOverflowing() {
+			return d.overflowTimers(body)
+		}
 		return d.timers(body)
 	case kindEnds:
 		return eachItem(kind, body, d.end)
@@ -179,8 +182,8 @@ func (d *snapshotLoader) timers(body []byte) error {
 		r := record{where: placeOf(slab, at)}
 		in := t.inner(r.where)
 		r.read(in)
-		if d.records > 0 && compareDue(&d.last, &r) >= 0 || r.revision > s.revision || r.accepted > s.accepted {
-			return fmt.Errorf("timers are not in order, or younger than the snapshot: %w", ErrCorrupt)
+		if err := d.countTimer(&r); err != nil {
+			return err
 		}
 		slot := t.alloc()
 		if slot != blobSlot(body[at:]) {
@@ -192,10 +195,18 @@ func (d *snapshotLoader) timers(body []byte) error {
 		s.byKey.Put(s.hash(t.profiles[r.profile].namespace, c.id), slot)
 		s.countIn(&r, &c)
 		at += blobSize(len(in))
-		d.last = r
-		d.records++
 	}
 	s.order.await(t.length)
+	return nil
+}
+
+// countTimer counts the next timer of a run.
+func (d *snapshotLoader) countTimer(r *record) error {
+	if d.records > 0 && compareDue(&d.last, r) >= 0 || r.revision > d.s.revision || r.accepted > d.s.accepted {
+		return fmt.Errorf("timers are not in order, or younger than the snapshot: %w", ErrCorrupt)
+	}
+	d.last = *r
+	d.records++
 	return nil
 }
 

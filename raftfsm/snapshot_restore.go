@@ -17,11 +17,12 @@ import (
 //
 // If the snapshot has far timers, the reader must have a method AttachedDir that returns the directory given to Attach.
 func (f *FSM) Restore(r io.Reader) error {
-	s, err := readSnapshot(r, &f.o, f.newState())
-	if err == nil {
-		err = s.openCheckpoint(r, f.o.Far.Stores)
+	if f.o.Far.HasRoom != nil {
+		defer f.o.Far.HasRoom(0)
 	}
-	if err != nil {
+	s := f.newState()
+	if err := (&snapshotLoader{o: &f.o, s: s, from: r}).read(); err != nil {
+		s.far.closeStore()
 		return fmt.Errorf("shard %d: restore: %w", f.o.Shard, err)
 	}
 	f.mu.Lock()
@@ -70,36 +71,46 @@ const maxReserve = 1 << 22
 
 // snapshotLoader is a snapshot on its way in.
 type snapshotLoader struct {
-	o      *Options
-	s      *state
-	header *logv1.SnapshotHeader
+	o        *Options
+	s        *state
+	from     io.Reader
+	header   *logv1.SnapshotHeader
+	overflow overflow
 	// last is the record before.
 	last record
 	// records, finished and requests count what was read.
 	records, finished, requests uint64
 }
 
-// readSnapshot fills an empty state.
-func readSnapshot(r io.Reader, o *Options, empty *state) (*state, error) {
-	in, err := framing.NewReader(r, packedVersion)
+// read fills the state, which is empty.
+func (d *snapshotLoader) read() error {
+	in, err := framing.NewReader(d.from, packedVersion)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	d := &snapshotLoader{o: o, s: empty}
 	for before := byte(0); before != kindTrailer && before != kindEnd; {
 		kind, body, err := in.Next()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if rank(kind) < rank(before) || (kind == kindHeader) != (before == 0) {
-			return nil, fmt.Errorf("message of kind %d after %d: %w", kind, before, ErrCorrupt)
+			return fmt.Errorf("message of kind %d after %d: %w", kind, before, ErrCorrupt)
 		}
-		if err := d.message(kind, body); err != nil {
-			return nil, err
+		if rank(before) <= rank(kindFarLane) && rank(kind) > rank(kindFarLane) {
+			err = d.closeFar()
+		}
+		if err == nil {
+			err = d.message(kind, body)
+		}
+		if err != nil {
+			return err
 		}
 		before = kind
 	}
-	return d.s, in.End()
+	if err := in.End(); err != nil {
+		return err
+	}
+	return d.openCheckpoint()
 }
 
 func (d *snapshotLoader) message(kind byte, body []byte) error {
@@ -232,7 +243,7 @@ func (d *snapshotLoader) close(m *logv1.SnapshotTrailer) error {
 		return fmt.Errorf("the finished window is too wide: %w", ErrCorrupt)
 	}
 	w.Skip(h.FinishedSequence + 1)
-	if err := d.closeFar(); err != nil {
+	if err := d.endOverflow(); err != nil {
 		return err
 	}
 	if got := s.digest(); got != m.StateHash {

@@ -98,6 +98,8 @@ type Mover struct {
 	mu sync.Mutex
 	// members is replaced, never written. Guarded by mu.
 	members []*Member
+	// restoring has the memory of the snapshots that are being read, by shard. Guarded by mu.
+	restoring map[uint32]int64
 }
 
 // New returns a Mover without replicas. Call Run to start it.
@@ -115,7 +117,13 @@ func New(c Config, d Deps) *Mover {
 		d.MemoryIsLow = func() bool { return !d.MayLoad() }
 	}
 	c.TimerBudget = cmp.Or(c.TimerBudget, DefaultConfig().TimerBudget)
-	return &Mover{c: c, d: d, loadWanted: make(chan struct{}, 1), reviewWanted: make(chan struct{}, 1)}
+	return &Mover{
+		c:            c,
+		d:            d,
+		loadWanted:   make(chan struct{}, 1),
+		reviewWanted: make(chan struct{}, 1),
+		restoring:    map[uint32]int64{},
+	}
 }
 
 // Horizon is that of the Config.

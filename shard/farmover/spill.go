@@ -197,11 +197,28 @@ func (mv *Mover) isOverBudget() bool {
 
 // holdsTooMuch reports whether the node has much more than its TimerBudget.
 func (mv *Mover) holdsTooMuch() bool {
-	var total int64
+	return mv.heldBytes()-mv.timerBudget() > max(mv.c.TimerBudget/behindShare, minSpillBytes)
+}
+
+// heldBytes is what counts against the TimerBudget.
+func (mv *Mover) heldBytes() (total int64) {
 	for _, m := range mv.all() {
 		total += mv.statsOf(m).HeldBytes
 	}
-	return total-mv.timerBudget() > max(mv.c.TimerBudget/behindShare, minSpillBytes)
+	return total
+}
+
+// HasRoom is raftfsm.FarOptions.HasRoom for a shard. The snapshots that are read at once share what the replicas leave of
+// the TimerBudget.
+func (mv *Mover) HasRoom(shard uint32, held int64) bool {
+	total := mv.heldBytes()
+	mv.mu.Lock()
+	mv.restoring[shard] = held
+	for _, restored := range mv.restoring {
+		total += restored
+	}
+	mv.mu.Unlock()
+	return mv.c.Budget == Off || total <= mv.timerBudget()
 }
 
 // spill spills a replica. Unless it trims, it does nothing if the estimate turns out to be more than twice the truth.
