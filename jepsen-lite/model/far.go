@@ -18,15 +18,15 @@ import (
 // maxExtraSteps is how many steps a run adds at most while no timer has been to the disk and back.
 const maxExtraSteps = 500
 
-// farSettings are the settings of the nodes. The first moves each far timer to its disk at once, the second none, and
-// the third those that exceed a budget of a few timers.
+// farSettings are the settings of the nodes. The first moves each timer to its disk that is not about to fire, the second
+// none, and the third those that exceed a budget of a few timers.
 var farSettings = []struct {
-	memory  int64
-	horizon time.Duration
+	memory, timerMemory int64
+	horizon             time.Duration
 }{
-	{memory: node.FarTimerMemoryNone, horizon: 2 * time.Second},
+	{memory: node.FarTimerMemoryNone, timerMemory: 1, horizon: 2 * time.Second},
 	{memory: node.FarTimerMemoryOff, horizon: 2 * time.Second},
-	{memory: 1 << 10, horizon: 3 * time.Second},
+	{memory: 1 << 10, timerMemory: 8 << 10, horizon: 3 * time.Second},
 }
 
 // setFarSettings turns the settings by the seed, so that the node which leads the first shard has each of them in some
@@ -35,6 +35,7 @@ func (r *run) setFarSettings(nodes []*bubble.Node) {
 	for i, n := range nodes {
 		settings := farSettings[(r.Seed+uint64(i))%uint64(len(farSettings))]
 		n.Config.FarTimerMemory = settings.memory
+		n.Config.TimerMemory = settings.timerMemory
 		n.Config.FarHorizon = settings.horizon
 		n.Config.ScrubEvery = 3 * time.Second
 	}

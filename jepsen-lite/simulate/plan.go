@@ -222,6 +222,8 @@ func (p *plan) configure(n *bubble.Node, d dice) {
 	n.Config.SnapshotEntries = oneOf(d, 100, 100, 300, 1000)
 	n.Config.AppendEntries = oneOf(d, 0, 0, 4)
 	n.Config.FarTimerMemory = oneOf[int64](d, node.FarTimerMemoryNone, 64<<10, node.FarTimerMemoryOff)
+	n.Config.TimerMemory = oneOf[int64](d, 1, 16<<10, 256<<10, 0)
+	n.Config.EraseWithin = oneOf(d, 30*time.Second, 0)
 	n.Config.FarHorizon, n.Config.ScrubEvery = horizon, 5*time.Second
 	n.Config.Webhooks.AutoConcurrency = d.chance(0.5)
 	n.Simulation.SegmentBytes = oneOf[int64](d, 320<<10, 512<<10) // an entry may have 256 KiB
