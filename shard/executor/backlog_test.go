@@ -384,3 +384,35 @@ func TestReportsCountTheBacklogOnDisk(t *testing.T) {
 		t.Errorf("a follower has %d overdue timers", s.Overdue)
 	}
 }
+
+// spentQuota is a Limiter that allows no delivery.
+type spentQuota struct{ oneThrottle }
+
+func (spentQuota) Allow(string) (int, bool) { return 0, true }
+
+func TestQueuesAtTheQuotaOfTheirNamespaceTakeTurnsAtAsking(t *testing.T) {
+	t.Parallel()
+	const queues = 2000
+	c := newConsumer(t)
+	c.exec.o.Limiter = spentQuota{}
+	c.exec.o.Deliverer = readyFunc(func(src Source, q Queue) {
+		c.told[q]++
+		src.Take(q, 1)
+	})
+	for i := range queues {
+		c.backlogOnDisk(q(fmt.Sprint("q", i)), 1)
+	}
+	clear(c.told)
+	for range 1000 {
+		c.pass(time.Millisecond)
+		c.settle()
+	}
+	c.wantDemands(0)
+	asked := 0
+	for _, n := range c.told {
+		asked += n
+	}
+	if most := int(time.Second / quotaRetryGap); len(c.told) != queues || asked > most {
+		t.Errorf("%d queues asked %d times in a second; want %d, at most %d times", len(c.told), asked, queues, most)
+	}
+}

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/carillon-timers/carillon/wheel/minheap"
@@ -25,6 +26,8 @@ func (r *retry) Less(other *retry) bool { return r.at < other.at }
 type retries struct {
 	heap    minheap.Heap[*retry]
 	byQueue map[Queue]*retry
+	// lastAtQuota is the turn of the last retry that waits for the delivery rate of a namespace.
+	lastAtQuota map[string]time.Duration
 }
 
 // add sets the time of a list, unless it has an earlier one.
@@ -60,6 +63,24 @@ func (e *Exec) retryListIn(q Queue, now reading, wait time.Duration) {
 	}
 }
 
+// quotaRetryGap is the least time between the retries of two lists that wait for the delivery rate of one namespace.
+const quotaRetryGap = 250 * time.Microsecond
+
+// retryAtQuota is retryListIn for a list that the delivery rate of its namespace holds back. The time is random, so that
+// no queue is always the first to ask. Thousands of such lists take turns, and do not all ask 50 times a second.
+func (e *Exec) retryAtQuota(q Queue, now reading) {
+	rs := &e.retries
+	at := now.since + leaseRetry/2 + rand.N(leaseRetry)
+	turn := max(now.since, rs.lastAtQuota[q.Namespace]) + quotaRetryGap
+	if rs.byQueue[q] == nil {
+		if rs.lastAtQuota == nil {
+			rs.lastAtQuota = map[string]time.Duration{}
+		}
+		rs.lastAtQuota[q.Namespace] = turn
+	}
+	e.retryListIn(q, now, max(at, turn)-now.since)
+}
+
 // markRetriesReady has the Deliverer told of a slice of the lists whose time has come, and reports whether there may be
 // more. The caller holds mu.
 func (e *Exec) markRetriesReady(now reading, w *work) (hasMore bool) {
@@ -71,6 +92,9 @@ func (e *Exec) markRetriesReady(now reading, w *work) (hasMore bool) {
 	}
 	if marked > 0 {
 		e.nextRetry.Store(rs.next())
+		if rs.heap.Len() == 0 {
+			rs.lastAtQuota = nil
+		}
 	}
 	return marked == noticeSlice
 }

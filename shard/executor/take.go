@@ -1,8 +1,6 @@
 package executor
 
 import (
-	"math/rand/v2"
-
 	"github.com/carillon-timers/carillon/raftfsm"
 )
 
@@ -85,8 +83,7 @@ func (e *Exec) TakeThrough(gate Gate, q Queue, max int) Taken {
 	return taken
 }
 
-// takeAllowed is takeLocked within the limit of the queue's namespace. What that holds back is offered again after a
-// random time, so that no queue is always the first to ask.
+// takeAllowed is takeLocked within the limit of the queue's namespace.
 func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult {
 	allowed, limited := 0, false
 	if e.o.Limiter != nil && e.hasDue(q) {
@@ -98,7 +95,7 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 	r := e.takeLocked(gate, q, min(max, allowed), now)
 	e.o.Limiter.Spend(q.Namespace, r.count)
 	if allowed < max && e.hasDue(q) {
-		e.retryListIn(q, now, leaseRetry/2+rand.N(leaseRetry))
+		e.retryAtQuota(q, now)
 		if r.count >= allowed {
 			r.stop = stoppedAtLimit
 		}
