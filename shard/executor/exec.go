@@ -296,36 +296,44 @@ func (e *Exec) Stats() ExecStats {
 // Depths adds what is ready, in memory or on disk, and what is in flight in the queues of a namespace, or of all if none
 // is named.
 func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth) {
-	var backlogs []raftfsm.Backlog
-	e.eachBacklog(func(b raftfsm.Backlog) {
-		if namespace == "" || namespace == b.Namespace {
-			backlogs = append(backlogs, b)
+	now := e.loop.clock.read()
+	for _, waiting := range e.waitingIn(namespace) {
+		d := of(laneQueue(waiting.Lane).Stream())
+		d.Ready += waiting.Timers
+		if waiting.Due > 0 {
+			d.OverdueMs = max(d.OverdueMs, e.microsIn(waiting.Namespace, now)/1000-waiting.Due)
 		}
-	})
-	for _, b := range backlogs { // outside of the table's lock
-		d := of(laneQueue(b.Lane).Stream())
-		d.Ready += b.Timers
-		d.OverdueMs = max(d.OverdueMs, e.microsIn(b.Namespace, e.loop.clock.read())/1000-b.Due)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	now := e.loop.clock.read().millis
-	for q, l := range e.lists {
-		if !l.isEmpty() && (namespace == "" || namespace == q.Namespace) {
-			d := of(q.Stream())
-			d.Ready += int64(l.len() - l.stale)
-			if due := e.oldest(l); due > 0 {
-				d.OverdueMs = max(d.OverdueMs, now-due)
-			} else if due < 0 && e.o.TestClock != nil {
-				d.OverdueMs = max(d.OverdueMs, e.o.TestClock(q.Namespace)-raftfsm.TestClockDue(due))
-			}
-		}
-	}
 	e.slots.each(stateInFlight, func(_ uint32, s *slotState) {
 		if namespace == "" || namespace == s.record.Namespace {
 			of(queueOf(s.record).Stream()).Out++
 		}
 	})
+}
+
+// waitingIn lists the backlogs and the ready lists of a namespace, or of all. It only copies, because with 10,000 queues
+// the rest of a report would hold the locks for many milliseconds.
+func (e *Exec) waitingIn(namespace string) (waiting []raftfsm.Backlog) {
+	e.eachBacklog(func(b raftfsm.Backlog) {
+		if namespace == "" || namespace == b.Namespace {
+			waiting = append(waiting, b)
+		}
+	})
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for q, l := range e.lists {
+		if l.isEmpty() || namespace != "" && namespace != q.Namespace {
+			continue
+		}
+		due := e.oldest(l)
+		if due < 0 && e.o.TestClock != nil {
+			due = raftfsm.TestClockDue(due)
+		}
+		waiting = append(waiting, raftfsm.Backlog{Lane: q.lane(), Timers: int64(l.len() - l.stale), Due: due})
+	}
+	return waiting
 }
 
 // oldest is the due time of what has waited longest in a list; 0 if nothing does. The caller holds mu.
