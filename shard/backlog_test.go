@@ -111,7 +111,8 @@ func TestABacklogOnDiskIsReportedAndGoesToALateWorkerInOrder(t *testing.T) {
 		want := b.fill("down", 0, timers)
 		b.awaitSpills(timers)
 		leader := b.leader().shard
-		if d := b.depthOf("down"); d.Ready != timers || d.OverdueMs < 59_000 || leader.Status().Overdue != timers {
+		const overdueMs = 59_000 - 1 // a due time is rounded up
+		if d := b.depthOf("down"); d.Ready != timers || d.OverdueMs < overdueMs || leader.Status().Overdue != timers {
 			b.t.Errorf("the queue has %v, and the shard %d overdue timers", d, leader.Status().Overdue)
 		}
 		last, err := leader.Get(b.t.Context(), "default", want[timers-1])

@@ -296,12 +296,15 @@ func (e *Exec) Stats() ExecStats {
 // Depths adds what is ready, in memory or on disk, and what is in flight in the queues of a namespace, or of all if none
 // is named.
 func (e *Exec) Depths(namespace string, of func(stream Queue) *logv1.QueueDepth) {
-	now := e.loop.clock.read()
+	now := e.loop.clock.read().millis
 	for _, waiting := range e.waitingIn(namespace) {
+		if e.o.TestClock != nil {
+			now = e.o.TestClock(waiting.Namespace)
+		}
 		d := of(laneQueue(waiting.Lane).Stream())
 		d.Ready += waiting.Timers
 		if waiting.Due > 0 {
-			d.OverdueMs = max(d.OverdueMs, e.microsIn(waiting.Namespace, now)/1000-waiting.Due)
+			d.OverdueMs = max(d.OverdueMs, now-waiting.Due)
 		}
 	}
 	e.mu.Lock()
