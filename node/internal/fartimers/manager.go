@@ -103,10 +103,10 @@ type Deps struct {
 // Manager has the mover and the cache of a node.
 type Manager struct {
 	// These are set before sharing.
-	deps   Deps
-	budget int64
-	mover  *farmover.Mover
-	cache  *fardisk.Cache
+	deps                Deps
+	budget, timerBudget int64
+	mover               *farmover.Mover
+	cache               *fardisk.Cache
 
 	mu sync.Mutex
 	// These are guarded by mu. stores has those of each shard, from Connect to Release.
@@ -119,9 +119,10 @@ func New(config Config, deps Deps) *Manager {
 	config.announce(deps.Logger)
 	config.Mover.Budget, config.Mover.TimerBudget = config.budget(), config.timerBudget()
 	return &Manager{
-		deps:   deps,
-		budget: config.Mover.Budget,
-		stores: map[uint32]*fardisk.Stores{},
+		deps:        deps,
+		budget:      config.Mover.Budget,
+		timerBudget: config.Mover.TimerBudget,
+		stores:      map[uint32]*fardisk.Stores{},
 		mover: farmover.New(config.Mover, farmover.Deps{
 			Now:         deps.Now,
 			Monotonic:   deps.Monotonic,

@@ -23,8 +23,10 @@ type Status struct {
 	DiskBytes          int64
 	// SpillableBytes is the memory of far timers that have not spilled. They do beyond Budget, unless that is farmover.Off.
 	SpillableBytes, Budget int64
+	// HeldBytes is the memory of all timers that could move to disk. They do beyond TimerBudget.
+	HeldBytes, TimerBudget int64
 	CacheBytes             int64
-	// LoadLag is for how long the first timer that is still on disk has been due.
+	// LoadLag is for how long a timer on disk has been due although its lane has credit.
 	LoadLag time.Duration
 	// Failing is true if Failures has grown lately.
 	Failing bool
@@ -33,7 +35,7 @@ type Status struct {
 // Status reads it. The replicas are read one after the other.
 func (m *Manager) Status() Status {
 	cache := m.cache.Stats()
-	status := Status{Stats: m.mover.Stats(), Budget: m.budget, CacheBytes: cache.Bytes + cache.FilterBytes}
+	status := Status{Stats: m.mover.Stats(), Budget: m.budget, TimerBudget: m.timerBudget, CacheBytes: cache.Bytes + cache.FilterBytes}
 	now := m.deps.Now() // before the replicas are read, so that a slow reader sees no lag that never was
 	for _, replica := range m.deps.Shards {
 		status.add(replica.State.Far, now)
@@ -49,6 +51,7 @@ func (s *Status) add(replica raftfsm.FarStats, now time.Time) {
 	s.Tombstones += replica.Tombstones
 	s.DiskBytes += replica.DiskBytes
 	s.SpillableBytes += replica.SpillableBytes
+	s.HeldBytes += replica.HeldBytes
 	if replica.NextWake != 0 && replica.NextWake < now.UnixMilli() {
 		s.LoadLag = max(s.LoadLag, now.Sub(time.UnixMilli(replica.NextWake)))
 	}
