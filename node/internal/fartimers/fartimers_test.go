@@ -63,7 +63,8 @@ func TestStatusAddsUpTheReplicas(t *testing.T) {
 		t.Errorf("nothing is due, but the lag is %v and the problem %q", got.LoadLag, got.Problem())
 	}
 	got := newManager(t, early, late, raftfsm.FarStats{}).Status()
-	want := Status{Timers: 7, Tombstones: 1, DiskBytes: 1500, SpillableBytes: 30, Budget: 128 * mib, LoadLag: time.Minute}
+	want := Status{Timers: 7, Tombstones: 1, DiskBytes: 1500, SpillableBytes: 30, LoadLag: time.Minute}
+	want.Budget, want.TimerBudget = 128*mib, 1024*mib
 	if got != want || got.Problem() != "has timers on disk that were due 1m0s ago" {
 		t.Errorf("got %+v with the problem %q, want %+v", got, got.Problem(), want)
 	}
