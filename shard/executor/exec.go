@@ -386,7 +386,7 @@ func (e *Exec) list(q Queue) *readyList {
 // live reports whether an entry is still what its slot waits with. The caller holds mu.
 func (e *Exec) live(entry readyEntry) bool {
 	s := e.slots.get(entry.slot)
-	return s != nil && s.state == stateReady && s.serial == entry.serial
+	return s != nil && s.state == stateReady && s.serialOrAge == entry.serial
 }
 
 // refOf names the timer of an entry that is live, or is being dispatched. The caller holds mu.

@@ -18,10 +18,9 @@ type slotState struct {
 	record *raftfsm.Record
 	// list is where the slot waits (stateReady).
 	list *readyList
-	// serial is that of its entry there (stateReady).
-	serial uint32
-	// dispatchAge is how long before at it was dispatched, in milliseconds (stateInFlight).
-	dispatchAge uint32
+	// serialOrAge is the serial of its entry there (stateReady), or how long before at it was dispatched, in milliseconds
+	// (stateInFlight). With two fields, a page of states would take 28% more memory.
+	serialOrAge uint32
 	state       stateKind
 	// lapsed: its lease is over, and its Retry was proposed (stateInFlight). proposed: another command was, and until
 	// at it is left alone (stateLocked).
@@ -39,7 +38,7 @@ func (s *slotState) ref(slot uint32) raftfsm.Ref {
 }
 
 // dispatchedAt is when the slot was dispatched, Unix milliseconds (stateInFlight).
-func (s *slotState) dispatchedAt() int64 { return s.at - int64(s.dispatchAge) }
+func (s *slotState) dispatchedAt() int64 { return s.at - int64(s.serialOrAge) }
 
 // leaseLeft is how many milliseconds of the lease are left at an instant (stateInFlight).
 func (s *slotState) leaseLeft(now int64) int64 {
@@ -51,7 +50,7 @@ func (s *slotState) leaseLeft(now int64) int64 {
 
 // moveEnd moves the end of the lease (stateInFlight).
 func (s *slotState) moveEnd(at int64) {
-	s.dispatchAge = uint32(min(max(0, at-s.dispatchedAt()), math.MaxUint32))
+	s.serialOrAge = uint32(min(max(0, at-s.dispatchedAt()), math.MaxUint32))
 	s.at = at
 }
 
@@ -72,7 +71,7 @@ const (
 
 const (
 	slotPage = 64
-	// sparePages is how many empty pages a table keeps: 4 KiB each.
+	// sparePages is how many empty pages a table keeps: 3 KiB each.
 	sparePages = 64
 )
 

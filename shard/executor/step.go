@@ -342,7 +342,7 @@ func (e *Exec) place(slot uint32, info *raftfsm.DueInfo, now, micros int64, w *w
 	e.serial++
 	l.push(readyEntry{due: info.NextDue, accepted: info.Accepted, slot: slot, late: uint32(late), serial: e.serial})
 	ready := newSlotState(info.Ref, stateReady, at)
-	ready.list, ready.serial = l, e.serial
+	ready.list, ready.serialOrAge = l, e.serial
 	e.slots.put(slot, ready)
 	e.markReady(l, w)
 	return at
@@ -354,7 +354,7 @@ func (e *Exec) adopt(slot uint32, info *raftfsm.DueInfo, now int64) int64 {
 	at := later(now, info.Lease)
 	if record := e.o.Table.Record(slot); isOf(record, info.Ref) {
 		s := newSlotState(info.Ref, stateInFlight, at)
-		s.record, s.dispatchAge = record, uint32(at-now)
+		s.record, s.serialOrAge = record, uint32(at-now)
 		e.slots.put(slot, s)
 	}
 	return at

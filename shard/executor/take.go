@@ -230,7 +230,7 @@ func (e *Exec) dispatch(entry readyEntry, record *raftfsm.Record, now reading) D
 	if s.at > leaseEnd {
 		e.rearm = append(e.rearm, entry.slot)
 	}
-	s.state, s.list, s.record, s.at, s.dispatchAge = stateInFlight, nil, record, leaseEnd, uint32(record.Retry.Lease)
+	s.state, s.list, s.record, s.at, s.serialOrAge = stateInFlight, nil, record, leaseEnd, uint32(record.Retry.Lease)
 	e.slots.put(entry.slot, s)
 	e.indexPermit(s.ref(entry.slot), answerTo(record))
 	e.observe(entry, record, now)
