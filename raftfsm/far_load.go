@@ -69,6 +69,7 @@ func (c *farTimers) divideCredit() {
 		case l.next.wake >= c.loadsUntil(l):
 		case l.next.wake <= p.Now:
 			backlogs++
+			p.hasBacklog = p.hasBacklog || l.key.class.isPriority()
 		default:
 			coming++
 		}

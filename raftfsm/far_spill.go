@@ -44,9 +44,10 @@ type Progress interface {
 type SpillLimits struct {
 	// A spill that would free less than Least is not worth its write. It moves timers of at most about Most.
 	Least, Most int64
-	// Trim also takes the tails of the lanes, so that timers of about Keep stay (far_trim.go).
-	Trim bool
-	Keep int64
+	// Trim also takes the tails of the lanes, so that timers of about Keep stay (far_trim.go). With OnlyBacklogs it
+	// leaves the other lanes alone.
+	Trim, OnlyBacklogs bool
+	Keep               int64
 }
 
 // storeWrite is work beside Apply that writes to the store of a state.
@@ -170,7 +171,7 @@ func (p *spill) choose(limits SpillLimits) (spillable int64) {
 		}
 	}
 	far := len(slots)
-	p.readChosen(append(slots, p.trim(ranks, limits.Keep, limits.Most-spillable)...))
+	p.readChosen(append(slots, p.trim(ranks, limits, limits.Most-spillable)...))
 	for i := far; i < len(p.timers); i++ {
 		p.timers[i].trimmed = true
 	}

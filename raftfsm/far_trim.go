@@ -110,15 +110,15 @@ func (l *rankedLane) tail(now int64, rest func()) []rankedTimer {
 
 // trim chooses the tails of the lanes, up to so much memory. The last timers of a lane come first, so that the timers
 // which stay in memory always come before those that leave.
-func (p *spill) trim(ranks *ranking, keep, most int64) (slots []uint32) {
-	lanes := ranks.divide(keep)
+func (p *spill) trim(ranks *ranking, limits SpillLimits, most int64) (slots []uint32) {
+	lanes := ranks.divide(limits.Keep)
 	p.inSteps(len(lanes), func(i int) {
 		if loaded := p.s.far.lanes[lanes[i].key]; loaded != nil {
 			lanes[i].keep += min(loaded.head, p.s.far.creditOf(loaded))
 		}
 	})
 	for _, l := range lanes {
-		if most <= 0 {
+		if most <= 0 || limits.OnlyBacklogs && !l.hasBacklog(ranks.now) {
 			break
 		}
 		tail := l.tail(ranks.now, p.rest)

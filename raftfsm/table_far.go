@@ -309,6 +309,7 @@ func (s *state) farStats() FarStats {
 		TableBytes:     s.table.heap.used - s.table.heap.dead,
 		HeldBytes:      s.heldBytes(),
 		NextWake:       c.nextWake(),
+		HasBacklog:     c.plan.hasBacklog,
 		NeedsIndex:     s.needsIndex(),
 		Stalled:        c.plan.stalled,
 	}

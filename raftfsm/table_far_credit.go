@@ -58,6 +58,8 @@ type loadPlan struct {
 	used int64
 	// epoch is that under which backlogs were offered.
 	epoch uint64
+	// hasBacklog is that of FarStats.
+	hasBacklog bool
 	// stalled is true if the unindexed lane has timers that are due, and no memory for them.
 	stalled bool
 }

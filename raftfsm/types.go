@@ -173,6 +173,8 @@ type FarStats struct {
 	HeldBytes int64
 	// NextWake is when the next far timer that has credit must be in memory, Unix milliseconds; 0 if there is none.
 	NextWake int64
+	// HasBacklog is true if timers that wait for a consumer are overdue on disk.
+	HasBacklog bool
 	// NeedsIndex is true while the store has timers of an earlier feature level that wait for FSM.Index.
 	NeedsIndex bool
 	// Stalled is true if such timers are due, and there is no memory for them.

@@ -446,3 +446,21 @@ func TestOneDamageCountsOnce(t *testing.T) {
 		}
 	})
 }
+
+// What waited behind a backlog on disk stayed in memory up to the budget, and was read at every start.
+func TestWhatWaitsBehindABacklogLeavesWithinTheBudget(t *testing.T) {
+	const budget = 16 << 20
+	inBubble(t, Config{Budget: 1 << 20, TimerBudget: budget, Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(10_000, -time.Minute)
+		wait(time.Minute)
+		r.expectOnDisk("within the budget", 0)
+		r.schedule(8000, 0)
+		wait(time.Minute)
+		r.schedule(5000, 0)
+		wait(time.Minute)
+		if stats := r.FarStats(); stats.HeldBytes > budget/3 {
+			t.Errorf("a minute after the backlog has stopped growing: %+v", stats)
+		}
+	})
+}

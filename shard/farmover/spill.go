@@ -21,6 +21,9 @@ const (
 	// itself.
 	keptShare = 2
 	lowShare  = 4
+	// A replica with a backlog on disk is trimmed of its backlogs every backlogTrimEvery, even within the budget: what waits
+	// behind them would only make snapshots and starts slow.
+	backlogTrimEvery = 15 * time.Second
 	// checkpointWait is how long a spill waits for the checkpoint of a snapshot. The other replicas wait with it.
 	checkpointWait = 5 * time.Second
 	// pacedFor is how long a spill may rest. checkpointWait counts from its start, and must not be used up by rests.
@@ -52,6 +55,9 @@ type spillSchedule struct {
 	indexedAt time.Time
 	// trimmed is the memory that trims have freed since a snapshot was last owed.
 	trimmed int64
+	// trimmedAt is when the last trim began that took all it could, and leastHeld the least that the replica has held since.
+	trimmedAt time.Time
+	leastHeld int64
 }
 
 // isCalm notes how much is reclaimable now.
@@ -62,19 +68,25 @@ func (s *spillSchedule) isCalm(now time.Time, bytes int64) bool {
 	return now.Sub(s.calmSince) >= calmTime
 }
 
+// hasGrownBacklog notes how much a replica holds now, and reports whether its backlogs are worth another trim.
+func (s *spillSchedule) hasGrownBacklog(now time.Time, stats raftfsm.FarStats) bool {
+	s.leastHeld = min(s.leastHeld, stats.HeldBytes)
+	return stats.HasBacklog && stats.HeldBytes-s.leastHeld > minSpillBytes && now.Sub(s.trimmedAt) >= backlogTrimEvery
+}
+
 // candidate is a replica with what a spill of it would free.
 type candidate struct {
 	member *Member
 	bytes  int64
-	// trim is true if the spill is for the TimerBudget.
-	trim bool
+	// trim and onlyBacklogs are those of raftfsm.SpillLimits.
+	trim, onlyBacklogs bool
 }
 
 // survey is what a look at all replicas has found. Its candidates may be spilled now.
 type survey struct {
-	// The replicas that have most that is reclaimable, spillable or held. calm has most among those that are calm, unused has
-	// a store without timers, and unindexed one that needs an index.
-	largest, mostTimers, mostHeld, calm, unused, unindexed candidate
+	// The replicas that have most that is reclaimable, spillable or held. calm has most among those that are calm, backlog has
+	// one that has grown, unused has a store without timers, and unindexed one that needs an index.
+	largest, mostTimers, mostHeld, calm, backlog, unused, unindexed candidate
 	// These are the sums of all replicas.
 	reclaimable, spillable, held int64
 	onDisk                       bool
@@ -105,6 +117,9 @@ func (mv *Mover) surveyReplicas(now time.Time, budget int64) (s survey) {
 		if stats.HeldBytes > max(mostHeld, mv.keptByTrim()) {
 			mostHeld, s.mostHeld = stats.HeldBytes, candidate{member: m, bytes: c.bytes, trim: true}
 		}
+		if m.spills.hasGrownBacklog(now, stats) {
+			s.backlog = candidate{member: m, bytes: c.bytes, trim: true, onlyBacklogs: true}
+		}
 		if isCalm && c.bytes > max(s.calm.bytes, budget/calmShare) {
 			s.calm = c
 		}
@@ -131,6 +146,8 @@ func (mv *Mover) spillOnce(ctx context.Context) (hasMore bool) {
 		mv.spill(ctx, s.mostTimers, now)
 	case s.calm.member != nil && s.onDisk:
 		mv.spill(ctx, s.calm, now)
+	case s.backlog.member != nil:
+		mv.spill(ctx, s.backlog, now)
 	case s.unused.member != nil:
 		mv.spill(ctx, s.unused, now)
 	case s.unindexed.member != nil:
@@ -228,10 +245,11 @@ func (mv *Mover) spill(ctx context.Context, c candidate, now time.Time) {
 		budget = max(budget, mv.c.TimerBudget)
 	}
 	limits := raftfsm.SpillLimits{
-		Least: c.bytes / 2,
-		Most:  min(max(budget/spillShare, minSpillBytes), maxSpillBytes),
-		Trim:  c.trim,
-		Keep:  mv.keptByTrim(),
+		Least:        c.bytes / 2,
+		Most:         min(max(budget/spillShare, minSpillBytes), maxSpillBytes),
+		Trim:         c.trim,
+		OnlyBacklogs: c.onlyBacklogs,
+		Keep:         mv.keptByTrim(),
 	}
 	if mv.c.Budget == Off {
 		limits.Most = 0
@@ -244,6 +262,9 @@ func (mv *Mover) spill(ctx context.Context, c candidate, now time.Time) {
 	})
 	after := m.table.FarStats()
 	mv.noteSpilled(moved)
+	if c.trim && before.TableBytes-after.TableBytes < limits.Most/2 { // else the limit may have ended it
+		m.spills.trimmedAt, m.spills.leastHeld = now, after.HeldBytes
+	}
 	switch discarded := before.DiskBytes > 0 && after.DiskBytes == 0; {
 	case !ok:
 	case moved > 0 && c.trim:
