@@ -322,3 +322,37 @@ func TestASnapshotOverflowsIntoTheStore(t *testing.T) {
 		}
 	}
 }
+
+// A worker that refused a whole backlog had it loaded faster than spills took the dead letters back.
+func TestABacklogThatFailsWaitsWhileMemoryIsShort(t *testing.T) {
+	t.Parallel()
+	for _, fails := range []bool{false, true} {
+		b := newBacklogLeader(t, NewestLevel)
+		b.f.o.Far.IsShort = func() bool { return true }
+		b.fill("q", 200, 5000, nil)
+		b.spill(nil)
+		b.now = 9000
+		drain := func() (delivered int) {
+			b.review(30_000)
+			for r := b.take("q"); r != nil; r = b.take("q") {
+				answer := complete(r.ID, r.Revision, 0, 1)
+				if fails {
+					answer = retry(r.ID, r.Revision, 0, 1)
+					answer.GetRetry().Dead = true
+				}
+				b.one(1, b.now, answer)
+				b.f.Demand(laneOf("q"))
+				b.loadMore(nil)
+				delivered++
+			}
+			return delivered
+		}
+		first, later := drain(), 0
+		for range 8 {
+			later += drain()
+		}
+		if !fails && first != 200 || fails && (first > 50 || later == 0) {
+			t.Errorf("failing: %v; %d timers came at once, and %d after some reviews", fails, first, later)
+		}
+	}
+}

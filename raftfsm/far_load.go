@@ -27,6 +27,7 @@ const (
 
 // ReviewLanes divides the credit among the lanes, and finds those that have work for Load.
 func (f *FSM) ReviewLanes(limits LoadLimits) {
+	isShort := limits.Full || f.o.Far.IsShort != nil && f.o.Far.IsShort()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := &f.s.far
@@ -34,7 +35,7 @@ func (f *FSM) ReviewLanes(limits LoadLimits) {
 	if limits.Full && !c.plan.Full {
 		c.unindexed.used = 0
 	}
-	c.plan = loadPlan{LoadLimits: limits, epoch: c.plan.epoch}
+	c.plan = loadPlan{LoadLimits: limits, epoch: c.plan.epoch, isShort: isShort}
 	if c.timers == 0 {
 		f.closeLanes()
 	}
@@ -58,12 +59,12 @@ func (f *FSM) closeLanes() {
 	}
 }
 
-// divideCredit sets the shares of the plan, and lets what the lanes have used fade.
+// divideCredit sets the shares of the plan, and lets what the lanes have used and owe fade.
 func (c *farTimers) divideCredit() {
 	p := &c.plan
 	var backlogs, coming int64
 	for _, l := range c.lanes {
-		l.used = l.used * usedKeptPercent / 100
+		l.used, l.debt = l.used*usedKeptPercent/100, l.debt*usedKeptPercent/100
 		p.used += l.used
 		switch {
 		case l.next.wake >= c.loadsUntil(l):

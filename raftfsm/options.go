@@ -99,6 +99,8 @@ type FarOptions struct {
 	// be nil.
 	WakeLoader func()
 	Offer      func(Lane)
+	// IsShort reports whether memory is short on the node of any replica. It is called without the lock. May be nil.
+	IsShort func() bool
 	// HasRoom reports whether the timers of a snapshot that is being read, which take so many bytes so far, may take more. It
 	// is told 0 when the reading has ended. It is called without the lock. May be nil.
 	HasRoom func(held int64) bool

@@ -15,12 +15,16 @@ import "math"
 //
 // With very many lanes, a share may not hold one timer. Such a lane gets one when it is about to be due, or when a
 // consumer asks for it (FSM.Demand).
+//
+// A delivery that fails frees its credit but not its memory, and so does a run of a recurring timer. A backlog of those could
+// come from disk faster than spills take it back. So while memory is short on any replica, such timers are a debt of their
+// lane, which fades within about a second. A lane with a backlog gets nothing while its debt exceeds its credit.
 
 const (
 	creditPools = 3
 	// usedFactor bounds a lane's part of the third pool by what it has used, so that one delivery does not load it all.
 	usedFactor = 8
-	// usedKeptPercent of what a lane has used still counts after a review.
+	// usedKeptPercent of what a lane has used, and of its debt, still counts after a review.
 	usedKeptPercent = 75
 	// imminentMillis is how long before its time a lane gets one timer whatever its credit, and how far ahead the unindexed
 	// lane is loaded while memory is full.
@@ -38,6 +42,8 @@ type laneCredit struct {
 	headNumber uint32
 	// used is the weight of the timers that have left the head lately, by a dispatch or a change.
 	used int64
+	// debt is the weight of the timers that were changed and kept lately, while memory was short.
+	debt int64
 	// demanded is true if a consumer waits for the lane. queued is true while the lane is among farTimers.hungry.
 	demanded, queued bool
 }
@@ -58,6 +64,8 @@ type loadPlan struct {
 	used int64
 	// epoch is that under which backlogs were offered.
 	epoch uint64
+	// isShort is true if memory is short on this node, or on that of another replica.
+	isShort bool
 	// hasBacklog is that of FarStats.
 	hasBacklog bool
 	// stalled is true if the unindexed lane has timers that are due, and no memory for them.
@@ -100,6 +108,17 @@ func (c *farTimers) useSlot(slot uint32) {
 		l.used += int64(left.weight)
 		c.plan.used += int64(left.weight)
 		c.queueIfHungry(l)
+	}
+}
+
+// noteKept is called before a timer of the table is changed, or becomes a dead letter.
+func (s *state) noteKept(r *record) {
+	if !s.far.plan.isShort {
+		return
+	}
+	key := laneKey{queueKey: s.table.profiles[r.profile].queueKey(), class: s.table.lanePlacesOf(r).class}
+	if l := s.far.lanes[key]; l != nil {
+		l.debt += s.table.memoryOf(r) + heldOverhead
 	}
 }
 
@@ -155,6 +174,9 @@ func (c *farTimers) isHungry(l *lane) bool {
 		return l.demanded // the consumer is owed an answer
 	}
 	credit := c.creditOf(l)
+	if c.plan.isShort && l.debt > credit && l.next.wake <= c.plan.Now {
+		return false
+	}
 	return c.getsOne(l) || l.head <= credit/2 && l.head+max(l.nextWeight, 1) <= credit
 }
 

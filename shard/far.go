@@ -21,6 +21,7 @@ func (s *Shard) farOptions() raftfsm.FarOptions {
 		Failed:     s.failFar,
 		WakeLoader: s.d.Mover.WakeLoader,
 		Offer:      s.exec.Offer,
+		IsShort:    func() bool { return s.d.Resources.CheckCapacity(raftfsm.LoadedTimers) != nil },
 		HasRoom:    func(held int64) bool { return s.d.Mover.HasRoom(s.c.ID, held) },
 	}
 }
