@@ -3,6 +3,7 @@ package shard
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/carillon-timers/carillon/raftfsm"
 	"github.com/carillon-timers/carillon/raftfsm/farstore"
@@ -68,3 +69,13 @@ func (m machine) ReadSizes(cmds []*raftfsm.Command) []int {
 
 // SpillsAreBehind reports whether spillable timers come into this node's memory faster than they go to its disk.
 func (s *Shard) SpillsAreBehind() bool { return s.d.Mover != nil && s.d.Mover.IsBehind() }
+
+// catchUpAge is how old an entry is at least that a replica applies because it catches up.
+const catchUpAge = 2 * time.Second
+
+// paceCatchUp is called after each entry, with its clock and its size.
+func (s *Shard) paceCatchUp(clock int64, bytes int) {
+	if s.member != nil && s.Epoch() == 0 && s.d.Now().UnixMilli()-clock > catchUpAge.Milliseconds() {
+		s.member.CatchingUp(bytes)
+	}
+}

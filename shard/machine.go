@@ -184,8 +184,10 @@ func (m machine) Apply(entry *raft.Log) error {
 	if a.Delivered && s.d.Delivered != nil {
 		s.d.Delivered()
 	}
+	clock := a.Clock
 	a.Release()
 	s.countUnfinished() // after the answers, since it may wait for Form
+	s.paceCatchUp(clock, len(entry.Data))
 	return nil
 }
 

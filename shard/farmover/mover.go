@@ -85,10 +85,10 @@ type Stats struct {
 
 // Mover moves the far timers of a node's replicas.
 type Mover struct {
-	// These are set before sharing. The loader has work, or should review the lanes, while its channel is full.
-	c                        Config
-	d                        Deps
-	loadWanted, reviewWanted chan struct{}
+	// These are set before sharing. A spill, a load or a review of the lanes is wanted while its channel is full.
+	c                                     Config
+	d                                     Deps
+	spillWanted, loadWanted, reviewWanted chan struct{}
 
 	spilled, loaded, scrubs, failures, damaged atomic.Uint64
 	loadStalled                                atomic.Bool
@@ -120,6 +120,7 @@ func New(c Config, d Deps) *Mover {
 	return &Mover{
 		c:            c,
 		d:            d,
+		spillWanted:  make(chan struct{}, 1),
 		loadWanted:   make(chan struct{}, 1),
 		reviewWanted: make(chan struct{}, 1),
 		restoring:    map[uint32]int64{},
@@ -147,19 +148,20 @@ const tick = 250 * time.Millisecond
 // Run moves timers until the context ends.
 func (mv *Mover) Run(ctx context.Context) {
 	var loops sync.WaitGroup
-	loops.Go(func() { repeat(ctx, tick, mv.spillOnce) })
+	loops.Go(func() { repeat(ctx, tick, mv.spillWanted, mv.spillOnce) })
 	loops.Go(func() { mv.runLoader(ctx) })
-	loops.Go(func() { repeat(ctx, MinScrubEvery, mv.scrubOnce) })
+	loops.Go(func() { repeat(ctx, MinScrubEvery, nil, mv.scrubOnce) })
 	loops.Wait()
 }
 
-// repeat calls work at an interval, and at once again while it says that there is more.
-func repeat(ctx context.Context, interval time.Duration, work func(context.Context) (hasMore bool)) {
+// repeat calls work at an interval or when it is wanted, and at once again while it says that there is more.
+func repeat(ctx context.Context, interval time.Duration, wanted <-chan struct{}, work func(context.Context) (hasMore bool)) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
+		case <-wanted:
 		case <-ctx.Done():
 			return
 		}
@@ -192,6 +194,7 @@ type Member struct {
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.
 	spills  spillSchedule
 	scrubAt time.Time
+	catchUp catchUp
 }
 
 // Add has the timers of a replica moved until Leave. requestSnapshot must not wait.

@@ -464,3 +464,27 @@ func TestWhatWaitsBehindABacklogLeavesWithinTheBudget(t *testing.T) {
 		}
 	})
 }
+
+// A replay put the timers of the whole log into memory before the first spill began.
+func TestAReplicaThatCatchesUpWaitsForSpillsThatWork(t *testing.T) {
+	const budget = 1 << 20
+	inBubble(t, Config{Budget: budget, TimerBudget: budget, Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		replay := func() (most int64, took time.Duration) {
+			began := time.Now()
+			for range 80 {
+				r.schedule(100, -time.Minute)
+				r.member.CatchingUp(100 << 10)
+				most = max(most, r.FarStats().HeldBytes)
+			}
+			return most, time.Since(began)
+		}
+		if most, _ := replay(); most > 2*(budget+minSpillBytes)-budget {
+			t.Errorf("the replica has held %d bytes", most)
+		}
+		r.diskFull.Store(true)
+		if _, took := replay(); took > 2*spillPatience {
+			t.Errorf("with a full disk the replay has waited for %v", took)
+		}
+	})
+}

@@ -1,0 +1,55 @@
+package farmover
+
+import "time"
+
+// The memory guard holds up clients, but not a replica that replays its log or catches up with its leader. That applies
+// entries as fast as it can read them, and they may bring more timers than the node has memory. So it waits for the spills.
+
+const (
+	// A replica that catches up looks at the memory after each catchUpBytes of entries.
+	catchUpBytes = 256 << 10
+	// It looks every catchUpPoll whether a spill has ended. If none does within spillPatience, spills cannot help, as on a
+	// full disk, and it goes on without them for failureRetry.
+	catchUpPoll   = 2 * time.Millisecond
+	spillPatience = time.Second
+)
+
+// catchUp is touched by the goroutine that applies entries.
+type catchUp struct {
+	bytes     int
+	notBefore time.Time
+}
+
+// CatchingUp is told the size of each old entry that the replica has applied. It waits while the node is well over a
+// budget, for as long as spills free memory.
+func (m *Member) CatchingUp(bytes int) {
+	mv, c := m.mover, &m.catchUp
+	if c.bytes += bytes; c.bytes < catchUpBytes || mv.d.Monotonic().Before(c.notBefore) {
+		return
+	}
+	c.bytes = 0
+	for mv.isOverBudget() {
+		if !m.awaitSpill() {
+			c.notBefore = mv.d.Monotonic().Add(failureRetry)
+			return
+		}
+	}
+}
+
+// awaitSpill reports whether a spill has freed memory in time.
+func (m *Member) awaitSpill() bool {
+	mv := m.mover
+	before := mv.spilled.Load()
+	for range spillPatience / catchUpPoll {
+		signal(mv.spillWanted)
+		select {
+		case <-time.After(catchUpPoll):
+		case <-m.present.Done():
+			return false
+		}
+		if mv.spilled.Load() != before || !mv.isOverBudget() {
+			return true
+		}
+	}
+	return false
+}
