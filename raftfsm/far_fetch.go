@@ -166,7 +166,7 @@ func (f *FSM) giveBackTimer(hidden tombstone) bool {
 	}
 	s.countSpillable(&t.record, -1)
 	f.dropFromTable(t.slot, &timer, hidden.sum)
-	if hidden.at.before(s.far.unindexed.next) {
+	if s.level >= laneLevel { // firstOfLane may have passed it meanwhile
 		s.far.enterLanes(t.namespace, hidden.lanes, hidden.at.accepted)
 	}
 	s.far.reveal(hidden.name)
