@@ -51,3 +51,12 @@ func TestALookAtAStrayOpensNoLaneBelowItsLevel(t *testing.T) {
 		t.Errorf("the snapshot has %d lanes", lanes)
 	}
 }
+
+// The scrub missed the keys of such a timer in the lanes, and stopped a replica whose store was whole.
+func TestAPassedStrayIsNoDamage(t *testing.T) {
+	t.Parallel()
+	b, _ := passedStray(t)
+	if err := b.f.Scrub(func(int) bool { return true }); err != nil {
+		t.Error(err)
+	}
+}

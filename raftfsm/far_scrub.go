@@ -82,7 +82,7 @@ func (s *scrub) record(c *farRecord) {
 		s.strays++
 	}
 	for lane, at := range c.eachLane() {
-		if !c.at.before(s.view.unindexed) {
+		if !s.view.mustBeInLanes(c.at, c.profile.namespace, c.body.id) {
 			break
 		}
 		e := c.laneEntry(lane, at)
@@ -118,14 +118,20 @@ func (s *scrub) readTags(pace func(bytes int) bool) (wanted bool, err error) {
 	return wanted, v.fail(err)
 }
 
-// readLanes reads the keys of the lanes. A record that is in the unindexed lane may have them or not.
+// mustBeInLanes reports whether a record is known to have keys in lanes. One of the unindexed lane may have them or not.
+// So may a timer that a split has given away, since the loader passes over it there.
+func (v *farView) mustBeInLanes(at position, namespace, id string) bool {
+	return at.before(v.unindexed) && (kindOf(namespace) != timerRecord || v.part.Has(namespace, id))
+}
+
+// readLanes reads the keys of the lanes.
 func (s *scrub) readLanes(pace func(bytes int) bool) (wanted bool, err error) {
 	v, wanted := s.view, true
 	if v.store == nil {
 		return true, nil
 	}
 	err = scanLaneKeys(v.store, []byte(lanePrefix), prefixEnd(lanePrefix), func(e *laneEntry) bool {
-		if e.recordAt().before(v.unindexed) && !v.hides(e.name()) {
+		if v.mustBeInLanes(e.recordAt(), e.lane.namespace, e.id) && !v.hides(e.name()) {
 			s.lanes -= s.hashEntry(e)
 		}
 		wanted = pace(len(s.scratch))
