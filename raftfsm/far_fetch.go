@@ -279,10 +279,10 @@ func (f *FSM) addToTable(c *farRecord) (uint32, record) {
 }
 
 // scanLocked implements lender.
-func (f *FSM) scanLocked(prefix string, visit func(*farRecord) bool) {
+func (f *FSM) scanLocked(prefix, from string, visit func(*farRecord) bool) {
 	f.readLocked(func(store farstore.View) error {
 		hides := func(name string) bool { return f.s.far.hidden[name] > 0 }
-		return scanFar(store, []byte(prefix), prefixEnd(prefix), hides, visit)
+		return scanFar(store, []byte(prefix+from), prefixEnd(prefix), hides, visit)
 	})
 }
 

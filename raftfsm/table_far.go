@@ -63,6 +63,8 @@ type farTimers struct {
 	hidden     map[string]int32
 	// absent has names that the store is known not to have.
 	absent recentNames
+	// firstLetter is where the next search for the first dead letters begins.
+	firstLetter letterCursor
 	// key is a buffer.
 	key []byte
 
@@ -211,6 +213,9 @@ func (c *farTimers) count(r *farRecord, sum uint64, sign int64) {
 	c.add(r.queue(), r.counts(sign))
 	c.counters.count(r, sign)
 	c.countInLanes(r, sign)
+	if sign > 0 && r.profile.isDeadLetter() && r.body.id < c.firstLetter.key {
+		c.firstLetter.key = strings.Clone(r.body.id)
+	}
 	c.sum += uint64(sign) * sum
 }
 
@@ -371,8 +376,8 @@ type lender interface {
 	faultIn(namespace, id string) bool
 	// giveBack ends a loan.
 	giveBack(since loan)
-	// scanLocked visits the summaries that the visible keys with a prefix stand for, until visit returns false.
-	scanLocked(prefix string, visit func(*farRecord) bool)
+	// scanLocked visits the summaries that the visible keys with a prefix stand for, from an ID on, until visit returns false.
+	scanLocked(prefix, from string, visit func(*farRecord) bool)
 	// firstOfLane moves the cursor of a lane to its first visible record, and returns the ID; false if there is none.
 	firstOfLane(l *lane) (id string, ok bool)
 }

@@ -36,8 +36,8 @@ type letter struct {
 	record
 }
 
-// farLetters yields the dead letters in the store that have a tag, or all if that is nil, in the order of their keys.
-func (s *state) farLetters(namespace string, tag *uint64) iter.Seq[letter] {
+// farLetters yields the dead letters in the store that have a tag, or all if that is nil, in their order from a key on.
+func (s *state) farLetters(namespace string, tag *uint64, from string) iter.Seq[letter] {
 	return func(yield func(letter) bool) {
 		if s.far.namespaces[namespace] == nil {
 			return
@@ -46,7 +46,7 @@ func (s *state) farLetters(namespace string, tag *uint64) iter.Seq[letter] {
 		if tag != nil {
 			prefix = tagRange(*tag, namespace)
 		}
-		s.lender.scanLocked(prefix, func(c *farRecord) bool {
+		s.lender.scanLocked(prefix, from, func(c *farRecord) bool {
 			own := new(view)
 			return yield(letter{view: own, record: own.add(c)})
 		})
@@ -87,7 +87,7 @@ func (s *state) lettersOfTimer(tenant, id string) iter.Seq[letter] {
 				return
 			}
 		}
-		s.farLetters(namespace, new(letterTag(timerRole, id)))(goesOn)
+		s.farLetters(namespace, new(letterTag(timerRole, id)), "")(goesOn)
 	}
 }
 
@@ -129,6 +129,13 @@ func (s *state) hasLetter(namespace, id string, match func(*body, *logv1.Dead) b
 	return false
 }
 
+// letterCursor says that the store has no visible dead letter of a queue, or of any if that is empty, before a key. Without
+// it, each step of a purge would pass all letters that have gone since the last spill, under the lock.
+type letterCursor struct {
+	of  queueKey
+	key string
+}
+
 // firstFarLetters is the keys of the first so many dead letters in the store that the shard owns; of one queue if that is
 // not empty.
 func (s *state) firstFarLetters(namespace, queue string, most int) (keys []string) {
@@ -136,7 +143,14 @@ func (s *state) firstFarLetters(namespace, queue string, most int) (keys []strin
 	if queue != "" {
 		tag = new(letterTag(queueRole, queue))
 	}
-	for l := range s.farLetters(namespace, tag) {
+	cursor, isFirst := &s.far.firstLetter, true
+	if of := (queueKey{namespace: namespace, queue: queue}); cursor.of != of {
+		*cursor = letterCursor{of: of.clone()}
+	}
+	for l := range s.farLetters(namespace, tag, cursor.key) {
+		if isFirst {
+			cursor.key, isFirst = string(l.id(&l.record)), false
+		}
 		if (queue == "" || l.profiles[l.profile].queue == queue) && s.part().contains(l.view, &l.record) {
 			keys = append(keys, string(l.id(&l.record)))
 		}
@@ -151,7 +165,7 @@ func (s *state) firstFarLetters(namespace, queue string, most int) (keys []strin
 func (s *state) firstOfSeries(series runSeries, most int) []string {
 	inTable := s.runLetters[series]
 	var keys []string
-	for l := range s.farLetters(series.namespace, new(series.tag())) {
+	for l := range s.farLetters(series.namespace, new(series.tag()), "") {
 		c := l.body(&l.record)
 		if own, ok := seriesOf(series.namespace, c.decodedExtra().GetDead()); ok && own == series {
 			keys = append(keys, c.id)
