@@ -236,11 +236,8 @@ func (s *state) countFarIn(key queueKey, counts farCounts) {
 	usage.payloadBytes += counts.payloadBytes
 	usage.attributeBytes += counts.attributeBytes
 	s.countHealth(key, counts.health)
-	if counts.cancelled > 0 {
-		s.sideRecords.addJob(key.namespace)
-	}
 	if kindOf(key.namespace).isSideRecord() {
-		s.sideRecords.add(key.namespace, Usage{Timers: counts.timers})
+		s.sideRecords.add(key.namespace, Usage{Timers: counts.timers}, counts.cancelled)
 	} else {
 		s.countParked(key.namespace, int(counts.paused))
 	}

@@ -29,6 +29,8 @@ type sideRecords struct {
 type sideRecordHeap struct {
 	minheap.Heap[sideRecordItem]
 	inTable int
+	// cancelled counts the undo copies of cancelled timers, in table and store.
+	cancelled int64
 	Usage
 }
 
@@ -48,34 +50,40 @@ func (s *state) hasGone(item sideRecordItem) bool {
 
 // countSideRecord counts a side record in or, if n is -1, out.
 func (s *state) countSideRecord(namespace string, c *body, n int) {
-	more, cancelled := Usage{Timers: int64(n)}, false
-	if kindOf(namespace) == undoCopyRecord {
-		cancelled = !s.sideRecords.jobs[TenantOf(namespace)][namespace] && c.isCopyOfCancelled()
-	} else {
+	more, cancelled := Usage{Timers: int64(n)}, int64(0)
+	if kindOf(namespace) != undoCopyRecord {
 		more.Bytes = int64(n * (len(c.id) + len(c.extra)))
 		s.sideRecords.pinnedBytes += more.Bytes + int64(n*(2*timerOverhead+heldOverhead))
+	} else if c.isCopyOfCancelled() {
+		cancelled = int64(n)
 	}
-	if cancelled {
-		s.sideRecords.addJob(namespace)
-	}
-	s.sideRecords.add(namespace, more)
+	s.sideRecords.add(namespace, more, cancelled)
 }
 
 func (c *body) isCopyOfCancelled() bool { return c.decodedExtra().GetBefore().GetCancelled() }
 
-// add adds to the usage of a namespace.
-func (all *sideRecords) add(namespace string, more Usage) {
+// add adds to the usage of a namespace, and to its copies of cancelled timers.
+func (all *sideRecords) add(namespace string, more Usage, cancelled int64) {
 	h := all.of[namespace]
 	if h == nil {
 		h = &sideRecordHeap{}
 		all.of[namespace] = h
 	}
 	all.count, h.Usage = all.count+int(more.Timers), h.Plus(more)
-	if h.Timers > 0 {
-		return
+	h.cancelled += cancelled
+	if h.Timers == 0 {
+		delete(all.of, namespace)
 	}
+	switch {
+	case cancelled > 0:
+		all.addJob(namespace)
+	case cancelled < 0 && h.cancelled == 0:
+		all.dropJob(namespace)
+	}
+}
+
+func (all *sideRecords) dropJob(namespace string) {
 	tenant := TenantOf(namespace)
-	delete(all.of, namespace)
 	delete(all.jobs[tenant], namespace)
 	if len(all.jobs[tenant]) == 0 {
 		delete(all.jobs, tenant)
