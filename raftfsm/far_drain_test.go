@@ -150,3 +150,18 @@ func (d *drainRun) deliver() {
 	delete(d.left, r.ID)
 	d.one(d.epoch, d.now, complete(r.ID, r.Revision, r.Attempt, d.epoch))
 }
+
+// The loader passed the strays of a split without counting them, and their deletion was taken off the count all the same.
+func TestABacklogIsCountedRightAfterASplit(t *testing.T) {
+	t.Parallel()
+	b, half := newBacklogLeader(t, NewestLevel), Part{Shard: 1, Modulus: 2}
+	b.fill("q", 100, 5000, nil)
+	b.spill(nil)
+	b.must(OK, fenceOf(&logv1.Gate{Step: FenceCut, Modulus: 2, Shards: 2}))
+	b.now = 9000
+	b.review(30_000)
+	b.fenced.fill(0, b.snapshot().Leftovers(half))
+	if got, want := b.backlogs()["q"], int64(b.f.FarStats().Timers); got != want {
+		t.Errorf("the backlog is %d, want %d", got, want)
+	}
+}

@@ -208,14 +208,14 @@ func (f *FSM) nextLoadStep() *loadStep {
 			step.until, step.room, step.getsOne = c.loadsUntil(l), c.creditOf(l)-l.head, c.getsOne(l)
 		} else {
 			l, c.chores = c.chores[0], c.chores[1:]
-			step.counts = l.nextWeight != 0
+			step.counts = l.nextWeight != 0 && f.needsCount(l)
 		}
 		if l.next == lastPosition {
 			f.answerDemand(l)
 			continue
 		}
 		step.lane, step.cursor, step.from, step.store = l, l.next, l.next, c.store.View()
-		if step.counts && l.next.before(l.counted) {
+		if step.counts && (l.next.before(l.counted) || c.strays) { // strays before the cursor are counted out when they go
 			step.from = l.counted
 		}
 		return &step

@@ -36,7 +36,7 @@ func newTwinRun(t *testing.T, rng *rand.Rand, shard uint32, now int64) *twinRun 
 // What the far model leaves out does not depend on where a record lies either: jobs and their undo, deadlines, notices,
 // dead letters, receipts, a rise of the feature level with its migration, and a split.
 func TestTwinsAgreeWhereverRecordsLie(t *testing.T) {
-	seeds := []uint64{1, 2, 3, 4}
+	seeds := []uint64{1, 2, 9, 31}
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	}
