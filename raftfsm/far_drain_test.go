@@ -165,3 +165,29 @@ func TestABacklogIsCountedRightAfterASplit(t *testing.T) {
 		t.Errorf("the backlog is %d, want %d", got, want)
 	}
 }
+
+// After a failover the first touched timer waited for all that wake within its slack. They did not fit into memory, so trims
+// and loads undid each other and the queue delivered nothing.
+func TestABacklogOfTouchedTimersDrains(t *testing.T) {
+	t.Parallel()
+	const timers = 100
+	b := newBacklogLeader(t, NewestLevel)
+	for i := range timers {
+		touch := touchOf(fmt.Sprint("t", i), 5000, 0, &logv1.Touch{SlackMs: 30_000})
+		touch.GetSchedule().Payload = make([]byte, 1000)
+		b.one(b.epoch, b.now+int64(i), touch)
+	}
+	b.now = 100_000
+	b.epoch++
+	b.apply(beginAtNewestLevel(b.epoch, b.now))
+	b.f.Lead(b.epoch)
+	for i := range timers {
+		b.trim(0)
+		b.review(30_000)
+		r := b.take("q")
+		if r == nil || r.ID != fmt.Sprint("t", i) {
+			t.Fatalf("delivery %d is %+v", i, r)
+		}
+		b.one(b.epoch, b.now, complete(r.ID, r.Revision, 0, b.epoch))
+	}
+}

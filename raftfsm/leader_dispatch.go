@@ -140,10 +140,18 @@ func (l *leader) waitsForLoader(slot uint32, r *record, priority uint8) bool {
 	key := laneKey{queueKey: l.s.table.profiles[r.profile].queueKey(), class: laneClass(priority)}
 	at := position{wake: r.nextDue, accepted: r.accepted} // timers fire by their due times, however early they wake
 	before := c.laneBefore(key, at)
-	if before != nil {
-		c.wait(before, slot, at)
+	if before == nil {
+		return false
 	}
-	return before != nil
+	if before != c.unindexed {
+		// A touched timer keeps its place in the lane. Else all that wake within its slack would have to fit into memory.
+		at.wake -= l.s.table.header(r).touchLeeway()
+	}
+	if at.before(before.next) {
+		return false
+	}
+	c.wait(before, slot, at)
+	return true
 }
 
 // holdAheadMillis is how far the executor's clock may be ahead of Options.Now when it finds a timer due.
