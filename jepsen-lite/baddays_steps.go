@@ -38,7 +38,7 @@ type day struct {
 	// count is how many timers the tenant has. The payload of each begins at its number in noise.
 	count int
 	noise []byte
-	// limitsMiB is the memory that each node may have.
+	// limitsMiB is the memory that each node may have beside its code, which alone would take a quarter of a small limit.
 	limitsMiB map[*local.Node]int
 	// failovers last from the death of a node until the cluster is in sync again.
 	failovers []interval
@@ -138,7 +138,7 @@ func (d *day) dismissBystander() {
 func (d *day) step(name string, do func(context.Context) error) {
 	d.do(func() error {
 		return d.steps(d.ctx, func() (string, error) {
-			return checkResident(d.cluster.Nodes, func(p *local.Node) int { return d.limitsMiB[p] })
+			return checkResident(d.cluster.Nodes, func(p *local.Node) int { return d.limitsMiB[p] + codeMiB(p) })
 		}, step{name, do})
 	})
 }

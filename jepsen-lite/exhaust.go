@@ -137,6 +137,15 @@ func residentMiB(node *local.Node) (now, peak int, err error) {
 	return now >> 10, peak >> 10, nil
 }
 
+// codeMiB is how much of a node's resident memory is pages of its binary. The kernel drops those before it kills a process.
+func codeMiB(node *local.Node) (code int) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", node.PID())) // residentMiB reports a node that has ended
+	for line := range strings.Lines(string(status)) {
+		_, _ = fmt.Sscanf(line, "RssFile: %d kB", &code) // other lines do not match
+	}
+	return code >> 10
+}
+
 // exhaustDisks fills the disks with backlogs, and has them worked off. An empty cluster must accept timers again.
 func (r *run) exhaustDisks(ctx context.Context) error {
 	for round := range r.Rounds {

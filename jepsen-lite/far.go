@@ -42,8 +42,11 @@ func (r *run) farTimers() []local.FarTimers {
 		return []local.FarTimers{usual, eager}
 	}
 	budgets := []string{"0", "16KiB", "off"}
-	if r.isFarDrill() || r.isPowerDrill() {
+	switch {
+	case r.isFarDrill() || r.isPowerDrill():
 		budgets = []string{"0"}
+	case r.Scenario == "memory":
+		budgets = []string{"off"} // or the flood would go to disk, and never fill the memory
 	}
 	var settings []local.FarTimers
 	for _, budget := range budgets {
