@@ -40,7 +40,7 @@ type day struct {
 	noise []byte
 	// limitsMiB is the memory that each node may have beside its code, which alone would take a quarter of a small limit.
 	limitsMiB map[*local.Node]int
-	// failovers last from the death of a node until the cluster is in sync again.
+	// failovers last from the death of a node until it leads again.
 	failovers []interval
 
 	bystander     *bystander // nil while there is none
@@ -149,8 +149,10 @@ func (d *day) failover(name string, cause func()) {
 	d.step(name, func(context.Context) error {
 		began := time.Now()
 		cause()
+		latest := time.Now().Add(failoverLimit) // a split keeps the leaderships from being spread for much longer
 		d.until("the node leads again", func(s client.ClusterStatus) bool { return s.Ready && d.leadershipsAreSpread() })
-		d.failovers = append(d.failovers, interval{from: began, to: time.Now()})
+		ended := slices.MinFunc([]time.Time{time.Now(), latest}, time.Time.Compare)
+		d.failovers = append(d.failovers, interval{from: began, to: ended})
 		return d.err
 	})
 }

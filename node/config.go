@@ -150,7 +150,7 @@ type Config struct {
 	FarTimerMemory int64
 	// TimerMemory is how many bytes of all timers the node keeps in memory. Beyond it the tails of the longest queues move to
 	// disk, overdue or not, from feature level 5 and unless FarTimerMemory is FarTimerMemoryOff. 0, the default, means half of
-	// the memory limit less 256 MiB, but at least a quarter of the limit.
+	// the memory limit less 256 MiB, but at least an eighth of the limit.
 	TimerMemory int64
 	// FarHorizon is how far ahead a timer must be due to count as far. It comes back from disk when half of that is left.
 	// 2 s to 365 days; 0, the default, means 1 h.

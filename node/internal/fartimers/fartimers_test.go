@@ -55,6 +55,16 @@ func TestBudgetAndCacheFollowTheMemoryLimit(t *testing.T) {
 	}
 }
 
+// With a quarter of 192 MiB for its timers, a node that took a backlog came so near the guard that it refused other tenants.
+func TestTimerBudgetFollowsTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int64]int64{192 * mib: 24 * mib, 1024 * mib: 256 * mib, 4096 * mib: 1792 * mib, 0: 1024 * mib} {
+		if got := (Config{MemoryLimit: limit}).timerBudget(); got != want {
+			t.Errorf("a limit of %d MiB: got a budget of %d MiB, want %d", limit/mib, got/mib, want/mib)
+		}
+	}
+}
+
 func TestStatusAddsUpTheReplicas(t *testing.T) {
 	t.Parallel()
 	early := raftfsm.FarStats{Timers: 5, DiskBytes: 1000, SpillableBytes: 30, NextWake: now.Add(time.Hour).UnixMilli()}

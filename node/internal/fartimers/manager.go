@@ -24,7 +24,8 @@ const (
 	// By default far timers may take one part in budgetParts of the memory limit, up to the mover's own default.
 	budgetParts = 8
 	// By default all timers may take half of the memory limit but for baseBytes, and at least one part in timerParts of it.
-	timerParts = 4
+	// A small node needs the rest: while it spills, the cache, the buffers and the node itself take about 60 MiB.
+	timerParts = 8
 	baseBytes  = 256 << 20
 	// The cache may take one part in cacheParts of the memory limit at most. It grows only with the timers on disk.
 	cacheParts    = 16

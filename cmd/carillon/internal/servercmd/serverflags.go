@@ -163,7 +163,7 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 	f.Var(budget, "far-timer-memory", "move far timers to disk when they take more memory than this `size`; "+
 		"off keeps all timers in memory (default 128MiB, but at most an eighth of the memory limit)")
 	f.Var(timerMemoryValue(c), "timer-memory", "move the tails of the longest queues to disk when all timers take more "+
-		"memory than this `size` (default half of the memory limit less 256MiB, but at least a quarter of the limit)")
+		"memory than this `size` (default half of the memory limit less 256MiB, but at least an eighth of the limit)")
 	cliflag.LimitedDurationVar(f, &c.FarHorizon, "far-horizon", "2s to 365d",
 		"count a timer as far if it is due later than this `duration`; "+
 			"it comes back from disk when half of that is left (default 1h)")
