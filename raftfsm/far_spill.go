@@ -351,6 +351,7 @@ func (p *spill) finish() (moved int) {
 			if dropped.recurs || t.lastFailure() > p.now+ClockBackMillis {
 				c.rearmableSpilled++
 			}
+			c.spilledBytes += p.view.memoryOf(&t.record)
 			moved++
 			return
 		}

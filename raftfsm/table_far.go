@@ -70,6 +70,8 @@ type farTimers struct {
 
 	// spillableBytes estimates the memory of the timers that could be spilled; each spill corrects it.
 	spillableBytes int64
+	// spilledBytes is that of FarStats.
+	spilledBytes int64
 	// rearmableSpilled counts the spilled timers that a pass for outdated ones must not miss.
 	rearmableSpilled uint64
 	// pins counts the snapshots that wait for their checkpoint; unpinned is closed when the last has it.
@@ -312,6 +314,7 @@ func (s *state) farStats() FarStats {
 		SpillableBytes: c.spillableBytes,
 		Tombstones:     len(c.tombstones),
 		TableBytes:     s.table.heap.used - s.table.heap.dead,
+		SpilledBytes:   c.spilledBytes,
 		HeldBytes:      s.heldBytes(),
 		NextWake:       c.nextWake(),
 		HasBacklog:     c.plan.hasBacklog,

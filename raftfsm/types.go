@@ -169,6 +169,8 @@ type FarStats struct {
 	Tombstones     int
 	// TableBytes is the size of all timers in memory.
 	TableBytes int64
+	// SpilledBytes is the memory of all timers that spills have taken since the state was made or restored.
+	SpilledBytes int64
 	// HeldBytes is about the memory of all that a spill may take if it trims. It is 0 at a feature level where none does.
 	HeldBytes int64
 	// NextWake is when the next far timer that has credit must be in memory, Unix milliseconds; 0 if there is none.

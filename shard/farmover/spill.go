@@ -262,13 +262,14 @@ func (mv *Mover) spill(ctx context.Context, c candidate, now time.Time) {
 	})
 	after := m.table.FarStats()
 	mv.noteSpilled(moved)
-	if c.trim && before.TableBytes-after.TableBytes < limits.Most/2 { // else the limit may have ended it
+	freed := after.SpilledBytes - before.SpilledBytes
+	if c.trim && freed < limits.Most/2 { // else the limit may have ended it
 		m.spills.trimmedAt, m.spills.leastHeld = now, after.HeldBytes
 	}
 	switch discarded := before.DiskBytes > 0 && after.DiskBytes == 0; {
 	case !ok:
 	case moved > 0 && c.trim:
-		m.spills.noteTrim(limits.Most, after.TableBytes)
+		m.spills.noteTrim(freed, after.TableBytes)
 	case moved > 0 || after.Tombstones < before.Tombstones || discarded:
 		m.spills.snapshotOwed = true
 	default:
@@ -279,7 +280,7 @@ func (mv *Mover) spill(ctx context.Context, c candidate, now time.Time) {
 	}
 }
 
-// noteTrim owes a snapshot once trims may have freed as much as the table has left. Unlike that after another spill, the
+// noteTrim owes a snapshot once trims have freed as much as the table has left. Unlike that after another spill, the
 // snapshot may be large.
 func (s *spillSchedule) noteTrim(freed, left int64) {
 	s.trimmed += freed
