@@ -152,6 +152,10 @@ func (s *state) goneLetters(namespace, id string) []int64 {
 	return s.edit(&t).extra.GoneLetters
 }
 
+// Without a retention, a namespace remembers one purged or redriven letter for each goneShare of Options.MaxFinished. There may
+// be far more letters than fit into memory.
+const goneShare = 4
+
 // rememberGone keeps a dead letter from coming back for as long as the end of its timer would be remembered. The
 // record has the revision of the purge or the redrive.
 func (s *state) rememberGone(namespace, id string, letter *edit) {
@@ -168,9 +172,10 @@ func (s *state) rememberGone(namespace, id string, letter *edit) {
 		since:     s.clock,
 		until:     s.clock + max(s.retention, retention.GetMs()),
 	})
-	if retention != nil {
-		s.trimSideRecords(namespace, retention)
+	if retention == nil {
+		retention = &logv1.Retention{Count: int64(max(s.maxFinished/goneShare, 1)), Bytes: math.MaxInt64}
 	}
+	s.trimSideRecords(namespace, retention)
 }
 
 // dropReceipt is for a timer that has ended and comes back: it is no longer among the finished ones.

@@ -356,3 +356,22 @@ func TestABacklogThatFailsWaitsWhileMemoryIsShort(t *testing.T) {
 		}
 	}
 }
+
+// Each purged letter left a record in memory for ten minutes, however many there were.
+func TestPurgedLettersLeaveFewRecords(t *testing.T) {
+	t.Parallel()
+	const maxFinished = 40
+	g := &fenced{replica: newReplica(t, Options{MaxFinished: maxFinished}), epoch: 1}
+	g.apply(beginAtNewestLevel(1, 1000))
+	g.f.Lead(1)
+	for i := range 3 * maxFinished {
+		id := fmt.Sprint("t", i)
+		refusal := retry(id, g.must(OK, schedule(id, 0)).Revision, 0, 1)
+		refusal.GetRetry().Dead = true
+		g.must(OK, refusal)
+	}
+	purged := g.must(OK, &Command{Kind: &logv1.Command_Purge{Purge: &logv1.Purge{}}}).Count
+	if left := g.f.s.table.count(); purged != 3*maxFinished || left != maxFinished/goneShare {
+		t.Errorf("%d letters were purged, and have left %d records", purged, left)
+	}
+}
