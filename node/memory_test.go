@@ -112,3 +112,46 @@ func TestTimersOnDiskStayThereWhileMemoryIsFull(t *testing.T) {
 		c.awaitStorage(cl, 0, timers-1) // the fired one too, since it has no worker
 	})
 }
+
+// A tenant that wrote faster than the disk took its timers had the writes of all others refused.
+func TestLowMemoryRefusesOnlyTheQueueThatWritesMuch(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const limit = 1 << 40
+		c := newTestCluster(t, 1)
+		config := c.farConfig()
+		config.MemoryLimit = limit
+		var used atomic.Int64
+		cl := c.run(config, Deps{MemoryInUse: used.Load})
+		c.scheduleFar(cl, 0, 1)
+		c.awaitStorage(cl, 0, 1)
+		resources := c.nodes["n1"].resources.ForShard(0)
+		scheduled := 0
+		isRefused := func(queue string, bytes int) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+			defer cancel()
+			scheduled++
+			_, err := cl.Schedule(ctx, client.Timer{ID: fmt.Sprint("{one}", scheduled), Queue: queue, Payload: make([]byte, bytes)})
+			_, refused := errors.AsType[*client.OverloadedError](err)
+			return refused
+		}
+
+		used.Store(limit / 100 * 72)
+		poller.Until(t, "memory is low", func() bool {
+			return resources.CheckCapacity(raftfsm.NewTimers) != nil && resources.SpillsWillHelp()
+		})
+		if isRefused("healthy", 100) {
+			t.Error("a small timer is refused")
+		}
+		for !isRefused("flood", 60<<10) {
+			if scheduled > 10 {
+				t.Fatal("a flood is not refused")
+			}
+		}
+
+		used.Store(limit / 100 * 80)
+		poller.Until(t, "memory is critical", func() bool { return !resources.SpillsWillHelp() })
+		if !isRefused("healthy", 100) {
+			t.Error("a timer is taken while memory is critical")
+		}
+	})
+}

@@ -17,6 +17,8 @@ import (
 type Resources interface {
 	// CheckCapacity refuses a kind of growth, with an *OverloadedError. What refuses any kind also refuses NewTimers.
 	CheckCapacity(raftfsm.Growth) error
+	// SpillsWillHelp reports whether all that is short is memory, not critically, on nodes that move timers to disk.
+	SpillsWillHelp() bool
 	// Refused is told how many commands were refused for that.
 	Refused(commands int)
 	// HasMemoryForCopy reports whether this node has memory for a second copy of the state.
@@ -27,6 +29,7 @@ type Resources interface {
 type unlimitedResources struct{}
 
 func (unlimitedResources) CheckCapacity(raftfsm.Growth) error { return nil }
+func (unlimitedResources) SpillsWillHelp() bool               { return false }
 func (unlimitedResources) Refused(int)                        {}
 func (unlimitedResources) HasMemoryForCopy() bool             { return true }
 
@@ -41,10 +44,16 @@ func (s *Shard) refuseGrowth(e *group.Entry[*raftfsm.Command, raftfsm.Result]) {
 		return
 	}
 	before, spillsAreBehind := len(e.Commands), sync.OnceValue(s.SpillsAreBehind)
+	hasAllowances := s.Level() >= allowanceLevel && resources.SpillsWillHelp()
 	e.Refuse(func(i int) *raftfsm.Result {
 		growth := s.fsm.GrowthOf(e.Commands[i])
 		if growth == raftfsm.NoGrowth || growth == raftfsm.PassingTimers && !spillsAreBehind() {
 			return nil
+		}
+		if m := e.Commands[i].GetSchedule(); hasAllowances && growth == raftfsm.NewTimers && m != nil {
+			if s.allowances.take(s.d.Now(), queueName{namespace: m.Namespace, queue: m.Queue}, m.SizeVT()) {
+				return nil
+			}
 		}
 		limit, refused := errors.AsType[*OverloadedError](resources.CheckCapacity(growth))
 		if !refused {

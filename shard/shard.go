@@ -71,6 +71,7 @@ type Shard struct {
 	applying    longLock
 	checkpoints checkpoints
 	exports     exports
+	allowances  allowances
 	// unfinished is how many timers are not finished. Written by the goroutine that applies.
 	unfinished atomic.Int64
 	// unwritten counts the commands that needed no entry.

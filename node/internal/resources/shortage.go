@@ -112,6 +112,12 @@ func (r shardResources) CheckCapacity(growth raftfsm.Growth) error {
 	return nil
 }
 
+func (r shardResources) SpillsWillHelp() bool {
+	return !slices.ContainsFunc(r.guard.shortagesOf(r.id), func(s shortage) bool {
+		return s.disk || !s.onDisk || s.memory >= memory.Critical
+	})
+}
+
 func (r shardResources) Refused(commands int) { r.guard.refused.Add(int64(commands)) }
 
 func (r shardResources) HasMemoryForCopy() bool {
