@@ -71,7 +71,8 @@ extraVolumeMounts: []
 
 # If you set only one of requests.memory and limits.memory, the other is the same. If you set neither, both are 2Gi.
 # A node refuses new timers from 70 % of the limit on. Far timers move to its volume beyond an eighth of the limit, or
-# 128 MiB; the option far-timer-memory changes that.
+# 128 MiB; the option far-timer-memory changes that. Backlogs move there too, beyond the option timer-memory, which is
+# 768 MiB with a limit of 2Gi. So size the volume for the longest outage of your workers.
 # There is no limit of CPU, because a node that is throttled fires late.
 resources:
   requests: {cpu: 500m}

@@ -301,7 +301,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps failing to move far timers to disk, so they fill its memory."
+          summary: "{{ $labels.instance }} keeps failing to move timers to disk, so they fill its memory."
           runbook_url: https://github.com/carillon-timers/carillon/blob/main/docs/operations/troubleshooting.md#far-timers-do-not-move-to-disk
       # Damage may be found before the first scrape, so that no increase would show it.
       - alert: CarillonFarTimersDamaged

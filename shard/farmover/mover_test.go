@@ -171,7 +171,7 @@ func TestTheLargestSpillsFirstAndTheOthersWhenCalm(t *testing.T) {
 		small.expectOnDisk("within the budget again", 0)
 		wait(calmTime)
 		small.expectOnDisk("calm", 40)
-		n.expectOneLogLine("began to move far timers to disk")
+		n.expectOneLogLine("began to move timers to disk")
 		wait(time.Minute)
 		if stats := n.Stats(); stats.Spilled != 110 || small.snapshots.Load() != 1 || large.snapshots.Load() != 1 {
 			t.Errorf("%+v, with %d and %d snapshots; want one each", stats, small.snapshots.Load(), large.snapshots.Load())

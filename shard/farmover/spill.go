@@ -327,7 +327,7 @@ func (mv *Mover) write(ctx context.Context, m *Member, began time.Time, work fun
 func (mv *Mover) noteSpilled(timers int) {
 	total := mv.spilled.Add(uint64(timers))
 	if timers > 0 && total == uint64(timers) {
-		mv.d.Logger.Info("began to move far timers to disk")
+		mv.d.Logger.Info("began to move timers to disk")
 	}
 }
 

@@ -156,7 +156,7 @@ func TestStartLogsTheBudgetAndWarnsIfItIsOutOfReach(t *testing.T) {
 		warns         bool
 	}{
 		{option: AutoBudget, limit: 512 * mib, says: "budget_bytes=67108864 horizon=1h"},
-		{option: farmover.Off, limit: 512 * mib, says: "far timers stay in memory"},
+		{option: farmover.Off, limit: 512 * mib, says: "all timers stay in memory"},
 		{option: 2048 * mib, limit: 0, says: "budget_bytes=2147483648"},
 		{option: 400 * mib, limit: 512 * mib, says: "budget_mib=400 limit_mib=512", warns: true},
 	} {

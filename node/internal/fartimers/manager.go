@@ -74,10 +74,10 @@ func (c Config) cacheBytes() int64 {
 func (c Config) announce(log *slog.Logger) {
 	budget := c.budget()
 	if budget == farmover.Off {
-		log.Info("far timers stay in memory", "far_timer_memory", "off")
+		log.Info("all timers stay in memory", "far_timer_memory", "off")
 		return
 	}
-	log.Info("far timers will move to disk if they exceed their budget",
+	log.Info("timers will move to disk if they exceed a memory budget",
 		"budget_bytes", budget, "horizon", c.Mover.Horizon, "timer_budget_bytes", c.timerBudget())
 	if c.MemoryLimit > 0 && c.timerBudget() >= c.MemoryLimit/100*memory.LowPercent {
 		log.Warn("memory is full before backlogs move to disk; lower --timer-memory",

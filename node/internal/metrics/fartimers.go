@@ -9,8 +9,9 @@ func farTimerTable(s *fartimers.Status) table {
 	t.add("far_memory_budget_bytes", s.Budget,
 		"Memory beyond which far timers move to disk: --far-timer-memory. -1 if that is off.")
 	t.add("timer_memory_bytes", s.HeldBytes, "Memory of all timers on this node that could move to disk; 0 below feature level 5.")
-	t.add("timer_memory_budget_bytes", s.TimerBudget, "Beyond this the tails of the longest queues move to disk. See --timer-memory.")
-	t.add("cold_timers", s.Timers, "Far timers that the replicas on this node keep on disk and not in memory.")
+	t.add("timer_memory_budget_bytes", s.TimerBudget,
+		"Memory beyond which backlogs and other timers move to disk: --timer-memory.")
+	t.add("cold_timers", s.Timers, "Timers that the replicas on this node keep on disk, including backlogs and dead letters.")
 	t.add("cold_disk_bytes", s.DiskBytes,
 		"Size of the files of the timers on disk, without older files that only snapshots keep.")
 	t.add("cold_cache_bytes", s.CacheBytes, "Memory of the cache of those files.")

@@ -167,7 +167,7 @@ func PrintStatus(s *conn.Session, status client.ClusterStatus) error {
 		{Name: "timers overdue", Value: leadersCount(status, status.Overdue)},
 		{Name: "timers in total", Value: totalSummary(status)},
 		{Name: "timers in memory", Value: inMemory},
-		{Name: "far timers on disk", Value: onDisk},
+		{Name: "timers on disk", Value: onDisk},
 		{Name: "backups", Value: backupSummary(status)},
 		{Name: "cluster", Value: render.Safe(strings.TrimSpace(status.ClusterName + " " + status.ClusterID))},
 		{Name: "directory led by", Value: render.Safe(status.DirectoryLeader)},

@@ -53,7 +53,7 @@ func checkFarTimers(f *facts, o *outcome) string {
 			}, n.Node)
 		}
 	}
-	return fmt.Sprintf("at most %s in memory and %s on disk on a node", render.Size(inMemory), render.Size(onDisk))
+	return fmt.Sprintf("a node has at most %s of far timers in memory, and %s of timers on disk", render.Size(inMemory), render.Size(onDisk))
 }
 
 func isBudgetOutOfReach(n client.NodeCheckup) bool {

@@ -26,7 +26,7 @@ func serverFlags(f *pflag.FlagSet, c *node.Config) {
 	section("Addresses", addressFlags)
 	section("Security", securityFlags)
 	section("Resource limits", limitFlags)
-	section("Far timers", farTimerFlags)
+	section("Timers on disk", farTimerFlags)
 	section("Webhooks", func(f *pflag.FlagSet, c *node.Config) { webhookFlags(f, &c.Webhooks) })
 	section("Scheduled backups", func(f *pflag.FlagSet, c *node.Config) { backupFlags(f, &c.Backups) })
 	section(tuningSection, tuningFlags)
@@ -161,9 +161,9 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 		},
 	}
 	f.Var(budget, "far-timer-memory", "move far timers to disk when they take more memory than this `size`; "+
-		"off keeps all timers in memory (default 128MiB, but at most an eighth of the memory limit)")
-	f.Var(timerMemoryValue(c), "timer-memory", "move the tails of the longest queues to disk when all timers take more "+
-		"memory than this `size` (default half of the memory limit less 256MiB, but at least an eighth of the limit)")
+		"off keeps all timers in memory, backlogs too (default 128MiB, but at most an eighth of the memory limit)")
+	f.Var(timerMemoryValue(c), "timer-memory", "move backlogs, then other timers, to disk when all timers take more "+
+		"memory than this `size` (default 256MiB less than half of the memory limit, but at least an eighth of the limit)")
 	cliflag.LimitedDurationVar(f, &c.FarHorizon, "far-horizon", "2s to 365d",
 		"count a timer as far if it is due later than this `duration`; "+
 			"it comes back from disk when half of that is left (default 1h)")
@@ -171,7 +171,7 @@ func farTimerFlags(f *pflag.FlagSet, c *node.Config) {
 		"the `duration` between two checks of all timers on disk for damage (default 1d)")
 	cliflag.LimitedDurationVar(f, &c.EraseWithin, "erase-within", "30s to 365d",
 		"remove the payload of a timer that has ended from all files of the node within this `duration`; "+
-			"give all nodes the same (default 1d)")
+			"use the same value on all nodes (default 1d)")
 }
 
 func timerMemoryValue(c *node.Config) cliflag.FuncValue {

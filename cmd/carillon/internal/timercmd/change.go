@@ -27,7 +27,7 @@ func (cancelled) JSONFields() string {
 
 var outcomes = map[client.CancelOutcome]string{
 	client.CancelCancelled: "cancelled: no delivery will start",
-	client.CancelFiring:    "firing: a delivery is in flight and may still complete; no further one will start",
+	client.CancelFiring:    "firing: a delivery may be in flight and may still complete; no further one will start",
 	client.CancelFired:     "fired: the timer was already delivered and acked; nothing was changed",
 }
 

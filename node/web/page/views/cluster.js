@@ -50,7 +50,7 @@ export function health(status, vitals) {
       `${count(status.copiesWhole)} of ${count(status.copies)} replicas in sync`,
       status.shardsWithLeader > 0 &&
         ` · all namespaces: ${atLeast}${counted(status.pending, "timer")}, ${count(status.overdue)} overdue`,
-      status.storage?.onDisk && ` · ${counted(status.storage.onDisk, "far timer")} on disk`),
+      status.storage?.onDisk && ` · ${counted(status.storage.onDisk, "timer")} on disk`),
     h("ul", {}, reasons.map((reason) => h("li", {}, reason))));
 }
 
