@@ -73,9 +73,15 @@ func (s *Shard) SpillsAreBehind() bool { return s.d.Mover != nil && s.d.Mover.Is
 // catchUpAge is how old an entry is at least that a replica applies because it catches up.
 const catchUpAge = 2 * time.Second
 
-// paceCatchUp is called after each entry, with its clock and its size.
-func (s *Shard) paceCatchUp(clock int64, bytes int) {
-	if s.member != nil && s.Epoch() == 0 && s.d.Now().UnixMilli()-clock > catchUpAge.Milliseconds() {
-		s.member.CatchingUp(bytes)
+// paceFollower lets a follower wait for the spills while it catches up, or while memory is short. It is called after each
+// entry. The size of an entry does not tell what it adds: a nack has a few bytes, and may bring a large timer from disk.
+func (s *Shard) paceFollower(clock int64, entryBytes int, tableBytes int64) {
+	grown := int(tableBytes - s.tableBytes)
+	s.tableBytes = tableBytes
+	if s.member == nil || s.Epoch() != 0 {
+		return
+	}
+	if s.d.Now().UnixMilli()-clock > catchUpAge.Milliseconds() || s.d.Resources.CheckCapacity(raftfsm.LoadedTimers) != nil {
+		s.member.CatchingUp(max(entryBytes, grown))
 	}
 }

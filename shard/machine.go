@@ -186,8 +186,8 @@ func (m machine) Apply(entry *raft.Log) error {
 	}
 	clock := a.Clock
 	a.Release()
-	s.countUnfinished() // after the answers, since it may wait for Form
-	s.paceCatchUp(clock, len(entry.Data))
+	stats := s.countUnfinished() // after the answers, since it may wait for Form
+	s.paceFollower(clock, len(entry.Data), stats.Far.TableBytes)
 	return nil
 }
 

@@ -74,6 +74,8 @@ type Shard struct {
 	allowances  allowances
 	// unfinished is how many timers are not finished. Written by the goroutine that applies.
 	unfinished atomic.Int64
+	// tableBytes is the size of the timers in memory after the last entry. Touched by the goroutine that applies.
+	tableBytes int64
 	// unwritten counts the commands that needed no entry.
 	unwritten atomic.Uint64
 	// expected is what is in flight when this replica leads next, as the one before has said; nil if it has not.
