@@ -196,6 +196,11 @@ func (t *tenant) replaceNotice(id string, by *notice, earlier []*period) error {
 	if !found {
 		return poll.Final(errors.New("a notice replaces one that has never been"))
 	}
+	for _, known := range t.notices {
+		if known != by && *known == *by {
+			known.waits = false // the notice that the run has not seen has replaced it
+		}
+	}
 	return nil
 }
 
