@@ -375,3 +375,21 @@ func TestPurgedLettersLeaveFewRecords(t *testing.T) {
 		t.Errorf("%d letters were purged, and have left %d records", purged, left)
 	}
 }
+
+// Beside many backlogs a head had one timer, and its key's limit held up the whole queue.
+func TestALaneThatWaitsForKeysGetsABoundedHead(t *testing.T) {
+	t.Parallel()
+	b := newBacklogLeader(t, NewestLevel)
+	b.fill("q", 2000, 5000, nil)
+	b.spill(nil)
+	b.now = 9000
+	before := b.review(0)
+	for range 3 {
+		b.f.LookAhead(laneOf("q"))
+		b.review(0)
+		b.trim(0)
+	}
+	if held := b.f.FarStats().TableBytes; before > 0 || held < minLookAheadBytes/3 || held > minLookAheadBytes {
+		t.Errorf("the head had %d timers, and now has %d bytes", before, held)
+	}
+}

@@ -66,6 +66,9 @@ func (c *farTimers) divideCredit() {
 	for _, l := range c.lanes {
 		l.used, l.debt = l.used*usedKeptPercent/100, l.debt*usedKeptPercent/100
 		p.used += l.used
+		if l.blocked = l.blocked && l.next.wake <= p.Now; l.blocked {
+			p.blocked++
+		}
 		switch {
 		case l.next.wake >= c.loadsUntil(l):
 		case l.next.wake <= p.Now:
@@ -136,6 +139,19 @@ func (f *FSM) Demand(key Lane) bool {
 	l.demanded = true
 	c.queueIfHungry(l)
 	return true
+}
+
+// LookAhead says that a consumer has room for timers of a lane, and that all in its ready list wait for their keys or routes.
+// The lane gets more credit, up to a bound.
+func (f *FSM) LookAhead(key Lane) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := &f.s.far
+	if l := c.lanes[key.key()]; l != nil && !l.blocked && l.next.wake <= f.leader.nowIn(key.Namespace) {
+		l.blocked = true
+		c.plan.blocked++
+		c.queueIfHungry(l)
+	}
 }
 
 // EachBacklog tells of the lanes with timers that are due and in no ready list. Only the leader counts them, a moment

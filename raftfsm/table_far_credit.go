@@ -6,12 +6,13 @@ import "math"
 // since. The loader refills a head when half of its credit is free. Followers see the same timers finish, so they keep
 // the same heads for a failover.
 //
-// A replica has LoadLimits.Credit for all its heads, in three equal pools:
+// A replica has LoadLimits.Credit for all its heads, in four equal pools:
 //
 //   - The lanes with a backlog share the first equally.
 //   - The lanes whose next timer is still to come share the second equally. So no number of backlogs makes them late.
 //   - All lanes share the third by how much they have used lately. So a backlog drains fast beside any number of queues
 //     that have no workers.
+//   - The lanes whose heads wait for keys or routes share the fourth equally, so that other keys find room in them.
 //
 // With very many lanes, a share may not hold one timer. Such a lane gets one when it is about to be due, or when a
 // consumer asks for it (FSM.Demand).
@@ -21,7 +22,9 @@ import "math"
 // lane, which fades within about a second. A lane with a backlog gets nothing while its debt exceeds its credit.
 
 const (
-	creditPools = 3
+	creditPools = 4
+	// minLookAheadBytes is the least size of the fourth pool. Without it one timer could hold up its queue for an hour.
+	minLookAheadBytes = 1 << 20
 	// usedFactor bounds a lane's part of the third pool by what it has used, so that one delivery does not load it all.
 	usedFactor = 8
 	// usedKeptPercent of what a lane has used, and of its debt, still counts after a review.
@@ -46,6 +49,8 @@ type laneCredit struct {
 	debt int64
 	// demanded is true if a consumer waits for the lane. queued is true while the lane is among farTimers.hungry.
 	demanded, queued bool
+	// blocked is true from FSM.LookAhead until the lane has no backlog.
+	blocked bool
 }
 
 // headTimer is a timer of a head.
@@ -58,8 +63,8 @@ type headTimer struct {
 // loadPlan is what the last review of the lanes has found (far_load.go).
 type loadPlan struct {
 	LoadLimits
-	// backlogShare and comingShare are a lane's part of the first two pools.
-	backlogShare, comingShare int64
+	// backlogShare and comingShare are a lane's part of the first two pools. blocked counts the lanes that share the fourth.
+	backlogShare, comingShare, blocked int64
 	// used is that of all lanes.
 	used int64
 	// epoch is that under which backlogs were offered.
@@ -149,6 +154,9 @@ func (c *farTimers) creditOf(l *lane) int64 {
 	share := p.comingShare
 	if l.next.wake <= p.Now {
 		share = p.backlogShare
+	}
+	if l.blocked {
+		share += max(p.Credit/creditPools, minLookAheadBytes) / max(p.blocked, 1)
 	}
 	byUse := float64(p.Credit/creditPools) * float64(l.used) / float64(max(p.used, l.used, 1))
 	return share + min(int64(byUse), usedFactor*l.used)

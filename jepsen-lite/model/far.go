@@ -29,19 +29,13 @@ var farSettings = []struct {
 	{memory: 1 << 10, timerMemory: 8 << 10, horizon: 3 * time.Second},
 }
 
-// hasBacklogsOnDisk reports whether the run gives its nodes their timerMemory. A timer can then pass only those in the head of
-// its queue, so every other run does without.
-func (r *run) hasBacklogsOnDisk() bool { return r.Seed%2 == 1 }
-
 // setFarSettings turns the settings by the seed, so that the node which leads the first shard has each of them in some
 // runs.
 func (r *run) setFarSettings(nodes []*bubble.Node) {
 	for i, n := range nodes {
 		settings := farSettings[(r.Seed+uint64(i))%uint64(len(farSettings))]
 		n.Config.FarTimerMemory = settings.memory
-		if r.hasBacklogsOnDisk() {
-			n.Config.TimerMemory = settings.timerMemory
-		}
+		n.Config.TimerMemory = settings.timerMemory
 		n.Config.FarHorizon = settings.horizon
 		n.Config.ScrubEvery = 3 * time.Second
 	}

@@ -119,7 +119,7 @@ func (r *run) passHeldPath(ctx context.Context) error {
 		return err
 	}
 	ids, err := r.scheduleHooks(ctx, dueNow(fastPath, 8), webhookLease)
-	if err != nil || r.hasBacklogsOnDisk() { // the held path may fill the head, and they come after the release
+	if err != nil {
 		return err
 	}
 	return poller.Retry(ctx, func() error { return r.receiver.missing(ids) })

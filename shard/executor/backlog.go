@@ -11,8 +11,8 @@ import (
 // the Deliverer is told as if the list had timers. A Take that finds the list empty, and could start a delivery, demands
 // more. It says Loading, which keeps lower priorities back, and the table offers the lane again when it has loaded.
 //
-// So timers are loaded no faster than consumers take them. A list that waits for a key, a route or a limit demands nothing.
-// A shard without timers on disk never asks its table.
+// So timers are loaded no faster than consumers take them. A list that waits for a limit demands nothing, and one that waits
+// for keys or routes only gets a larger head. A shard without timers on disk never asks its table.
 //
 // The caller of all that is not exported here holds the Exec's mu, unless a comment says otherwise.
 

@@ -24,6 +24,8 @@ func (f *fakeTable) Demand(lane raftfsm.Lane) bool {
 	return len(f.disk.lanes[lane]) > 0
 }
 
+func (f *fakeTable) LookAhead(raftfsm.Lane) {}
+
 func (f *fakeTable) EachBacklog(visit func(raftfsm.Backlog)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -27,6 +27,7 @@ type leanTable struct {
 }
 
 func (*leanTable) Demand(raftfsm.Lane) bool          { return false }
+func (*leanTable) LookAhead(raftfsm.Lane)            {}
 func (*leanTable) EachBacklog(func(raftfsm.Backlog)) {}
 
 const (

@@ -69,6 +69,8 @@ type Table interface {
 	EachBacklog(visit func(raftfsm.Backlog))
 	// Demand reports whether timers of a lane are due on disk. If so, the table loads some and then calls Exec.Offer.
 	Demand(lane raftfsm.Lane) bool
+	// LookAhead says that all due timers of a lane that are in memory wait for their keys or routes.
+	LookAhead(lane raftfsm.Lane)
 }
 
 // LoopOptions are the options of a loop.

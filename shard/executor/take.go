@@ -106,7 +106,11 @@ func (e *Exec) takeAllowed(gate Gate, q Queue, max int, now reading) takeResult 
 // takeLocked dispatches up to max timers, and demands more from the disk if it runs out of them. The caller holds mu.
 func (e *Exec) takeLocked(gate Gate, q Queue, max int, now reading) takeResult {
 	r := e.takeListed(gate, q, max, now)
-	ranOut := r.count < max && e.lists[q] == nil
+	l := e.lists[q]
+	if r.count < max && l != nil && l.blocked == l.len() && e.o.OnDisk() {
+		e.o.Table.LookAhead(q.lane())
+	}
+	ranOut := r.count < max && l == nil
 	b := e.backlogs[q]
 	if b == nil && ranOut && e.o.OnDisk() {
 		b = e.demandUnoffered(q, now)

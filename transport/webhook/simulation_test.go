@@ -34,6 +34,7 @@ type table struct {
 }
 
 func (*table) Demand(raftfsm.Lane) bool          { return false }
+func (*table) LookAhead(raftfsm.Lane)            {}
 func (*table) EachBacklog(func(raftfsm.Backlog)) {}
 
 func (t *table) arm(slot uint32, r *raftfsm.Record) {
