@@ -81,7 +81,11 @@ func (s *Shard) paceFollower(clock int64, entryBytes int, tableBytes int64) {
 	if s.member == nil || s.Epoch() != 0 {
 		return
 	}
-	if s.d.Now().UnixMilli()-clock > catchUpAge.Milliseconds() || s.d.Resources.CheckCapacity(raftfsm.LoadedTimers) != nil {
+	isShort := func(of raftfsm.Growth) bool { return s.d.Resources.CheckCapacity(of) != nil }
+	switch isOld := s.d.Now().UnixMilli()-clock > catchUpAge.Milliseconds(); {
+	case !isOld && !isShort(raftfsm.LoadedTimers):
+	case s.Leader() == s.c.Node && !isShort(raftfsm.PassingTimers): // it is elected, and all timers of the shard wait for it
+	default:
 		s.member.CatchingUp(max(entryBytes, grown))
 	}
 }

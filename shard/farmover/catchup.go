@@ -8,10 +8,11 @@ import "time"
 const (
 	// A replica that catches up looks at the memory after each catchUpBytes of entries.
 	catchUpBytes = 256 << 10
-	// It looks every catchUpPoll whether a spill has ended. If none does within spillPatience, spills cannot help, as on a
-	// full disk, and it goes on without them for failureRetry.
+	// It looks every catchUpPoll whether a spill has ended. If none has begun within spillPatience, or none has ended within
+	// writePatience, spills cannot help, as on a full or hung disk. It then goes on without them for failureRetry.
 	catchUpPoll   = 2 * time.Millisecond
-	spillPatience = time.Second
+	spillPatience = idleRetry + 2*tick
+	writePatience = checkpointWait + spillPatience
 )
 
 // catchUp is touched by the goroutine that applies entries.
@@ -20,7 +21,7 @@ type catchUp struct {
 	notBefore time.Time
 }
 
-// CatchingUp is told the size of each old entry that the replica has applied. It waits while the node is well over a
+// CatchingUp is told what each entry has added that the replica applies late. It waits while the node is well over a
 // budget, for as long as spills free memory.
 func (m *Member) CatchingUp(bytes int) {
 	mv, c := m.mover, &m.catchUp
@@ -40,7 +41,7 @@ func (m *Member) CatchingUp(bytes int) {
 func (m *Member) awaitSpill() bool {
 	mv := m.mover
 	before := mv.spilled.Load()
-	for range spillPatience / catchUpPoll {
+	for waited := time.Duration(0); waited < spillPatience || mv.isWriting.Load() && waited < writePatience; waited += catchUpPoll {
 		signal(mv.spillWanted)
 		select {
 		case <-time.After(catchUpPoll):

@@ -92,6 +92,8 @@ type Mover struct {
 
 	spilled, loaded, scrubs, failures, damaged atomic.Uint64
 	loadStalled                                atomic.Bool
+	// isWriting is true during a spill or a step of indexing.
+	isWriting atomic.Bool
 	// returning is touched by the goroutine that loads.
 	returning returning
 

@@ -309,6 +309,8 @@ func (mv *Mover) write(ctx context.Context, m *Member, began time.Time, work fun
 		defer cancel()
 		isBehind := func() bool { return mv.d.Monotonic().Sub(began) > pacedFor || mv.spillsAreBehind() }
 		pacer := pace.New(ctx, pace.Config{IsBehind: isBehind}) // Leave and Run end ctx, and wait for the work
+		mv.isWriting.Store(true)
+		defer mv.isWriting.Store(false)
 		err := m.alone(ctx, func() error { return work(ctx, progress{Pacer: pacer, log: m.log}) })
 		if ok = err == nil; ok {
 			signal(mv.reviewWanted) // cursors have moved
