@@ -75,6 +75,9 @@ func (c Config) announce(log *slog.Logger) {
 	budget := c.budget()
 	if budget == farmover.Off {
 		log.Info("all timers stay in memory", "far_timer_memory", "off")
+		if c.Mover.TimerBudget != 0 {
+			log.Warn("--timer-memory has no effect while --far-timer-memory is off")
+		}
 		return
 	}
 	log.Info("timers will move to disk if they exceed a memory budget",
