@@ -126,7 +126,7 @@ func TestLimitsHoldAndAreReachedInABacklogOnDisk(t *testing.T) {
 				if done := backlogTimers - status.Pending; done < backlogTimers/3*9/10 || done > backlogTimers/3+1 {
 					t.Errorf("%d timers are done, want about %d", done, backlogTimers/3)
 				}
-				if status.Storage.InMemory > backlogTimers/10 {
+				if looksForOtherKeys := settings.PerKeyRate != nil; !looksForOtherKeys && status.Storage.InMemory > backlogTimers/10 {
 					t.Errorf("timers are loaded that cannot start: %+v", status.Storage)
 				}
 			})
