@@ -46,6 +46,7 @@ func (f *FSM) SnapshotToPersist() (*Snapshot, error) {
 		}
 		c.pins++
 		snap.pinned = c.store
+		f.unattached = append(f.unattached, snap)
 	}
 	return snap, err
 }
@@ -56,9 +57,12 @@ func (s *Snapshot) Attach(dir string) error {
 		return nil
 	}
 	var store farstore.Store
-	s.f.locked(func() { store = s.pinned })
+	s.f.locked(func() {
+		store = s.pinned
+		s.leaveUnattached()
+	})
 	if store == nil {
-		return errors.New("the snapshot cannot be persisted any more")
+		return errors.New("the snapshot was released, or gave way to a spill")
 	}
 	defer s.f.locked(s.unpin)
 	err := store.Checkpoint(dir)
@@ -68,12 +72,28 @@ func (s *Snapshot) Attach(dir string) error {
 	return err
 }
 
+// AbandonSnapshots lets spills write although snapshots have not begun their checkpoints. Attach then fails for those. It is
+// for an owner that waits for a spill, while such a snapshot may wait for the owner.
+func (f *FSM) AbandonSnapshots() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for len(f.unattached) > 0 {
+		f.unattached[0].unpin()
+	}
+}
+
+// leaveUnattached is called with mu held.
+func (s *Snapshot) leaveUnattached() {
+	s.f.unattached = slices.DeleteFunc(s.f.unattached, func(other *Snapshot) bool { return other == s })
+}
+
 // unpin lets spills write again, once no other snapshot waits for its checkpoint. Called with mu held.
 func (s *Snapshot) unpin() {
 	if s.pinned == nil {
 		return
 	}
 	s.pinned = nil
+	s.leaveUnattached()
 	c := &s.far.s.far
 	c.pins--
 	if c.pins == 0 {

@@ -13,6 +13,9 @@ const (
 	catchUpPoll   = 2 * time.Millisecond
 	spillPatience = idleRetry + 2*tick
 	writePatience = checkpointWait + spillPatience
+	// Raft persists no snapshot while it waits for entries to be applied, and a spill waits for that. So after snapshotPatience
+	// such a snapshot is abandoned.
+	snapshotPatience = 2 * tick
 )
 
 // catchUp is touched by the goroutine that applies entries.
@@ -29,6 +32,8 @@ func (m *Member) CatchingUp(bytes int) {
 		return
 	}
 	c.bytes = 0
+	m.isWaiting.Store(true)
+	defer m.isWaiting.Store(false)
 	for mv.isOverBudget() {
 		if !m.awaitSpill() {
 			c.notBefore = mv.d.Monotonic().Add(failureRetry)
@@ -42,6 +47,9 @@ func (m *Member) awaitSpill() bool {
 	mv := m.mover
 	before := mv.spilled.Load()
 	for waited := time.Duration(0); waited < spillPatience || mv.isWriting.Load() && waited < writePatience; waited += catchUpPoll {
+		if waited >= snapshotPatience {
+			m.table.AbandonSnapshots()
+		}
 		signal(mv.spillWanted)
 		select {
 		case <-time.After(catchUpPoll):

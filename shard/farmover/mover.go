@@ -68,6 +68,7 @@ type Table interface {
 	FarStats() raftfsm.FarStats
 	Spill(context.Context, raftfsm.SpillLimits, raftfsm.Progress) (int, error)
 	Index(context.Context, raftfsm.Progress) error
+	AbandonSnapshots()
 	ReviewLanes(raftfsm.LoadLimits)
 	Load(raftfsm.Progress) (loaded int, hasMore bool, err error)
 	Scrub(pace func(bytes int) bool) error
@@ -191,6 +192,8 @@ type Member struct {
 	restored atomic.Bool
 	// onDisk is true if it had timers on disk when it was last asked, or has a state that was not asked yet.
 	onDisk atomic.Bool
+	// isWaiting is true while the replica catches up and waits for a spill.
+	isWaiting atomic.Bool
 	// damaged is true if damage has been counted.
 	damaged atomic.Bool
 	// spills is touched by the goroutine that spills, scrubAt by the one that scrubs.

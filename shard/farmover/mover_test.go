@@ -488,3 +488,24 @@ func TestAReplicaThatCatchesUpWaitsForSpillsThatWork(t *testing.T) {
 		}
 	})
 }
+
+// The replay waited for a spill, the spill for the checkpoint of a snapshot, and Raft with that for the replay.
+func TestASnapshotGivesWayToAReplicaThatCatchesUp(t *testing.T) {
+	const budget = 1 << 20
+	inBubble(t, Config{Budget: 0, TimerBudget: budget, Horizon: time.Minute, ScrubEvery: time.Hour}, func(n *node) {
+		r := n.add()
+		r.schedule(1, 48*time.Hour)
+		wait(time.Second)
+		snapshot, err := r.SnapshotToPersist()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer snapshot.Release()
+		r.schedule(5000, -time.Minute)
+		began := time.Now()
+		r.member.CatchingUp(catchUpBytes)
+		if took := time.Since(began); took > time.Second || n.isOverBudget() || snapshot.Attach("too late") == nil {
+			t.Errorf("after %v the replica has %+v, or the snapshot has a checkpoint that is not its own", took, r.FarStats())
+		}
+	})
+}

@@ -336,7 +336,7 @@ func (mv *Mover) noteSpilled(timers int) {
 // requestOwedSnapshot asks for a snapshot after a spill. It is small then, and spares the next start the log with the
 // timers that were spilled.
 func (m *Member) requestOwedSnapshot(now time.Time) {
-	if s := &m.spills; s.snapshotOwed && now.Sub(s.snapshotAt) >= snapshotEvery {
+	if s := &m.spills; s.snapshotOwed && now.Sub(s.snapshotAt) >= snapshotEvery && !m.isWaiting.Load() {
 		s.snapshotOwed, s.snapshotAt = false, now
 		m.requestSnapshot()
 	}
