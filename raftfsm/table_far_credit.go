@@ -19,7 +19,7 @@ import "math"
 //
 // A delivery that fails frees its credit but not its memory, and so does a run of a recurring timer. A backlog of those could
 // come from disk faster than spills take it back. So while memory is short on any replica, such timers are a debt of their
-// lane, which fades within about a second. A lane with a backlog gets nothing while its debt exceeds its credit.
+// lane, which fades within about a second. While its debt exceeds its credit, a lane gets only a timer that is about to be due.
 
 const (
 	creditPools = 4
@@ -182,8 +182,8 @@ func (c *farTimers) isHungry(l *lane) bool {
 		return l.demanded // the consumer is owed an answer
 	}
 	credit := c.creditOf(l)
-	if c.plan.isShort && l.debt > credit && l.next.wake <= c.plan.Now {
-		return false
+	if c.plan.isShort && l.debt > credit {
+		return l.next.wake > c.plan.Now && c.getsOne(l)
 	}
 	return c.getsOne(l) || l.head <= credit/2 && l.head+max(l.nextWeight, 1) <= credit
 }
