@@ -16,10 +16,10 @@ import (
 var spillAll = []string{"--far-timer-memory", "0", "--far-horizon", "2s", "--timeouts", "3"}
 
 var farTimers = []scenario{
-	{
+	{ // From feature level 5 on, the backlog stays on disk.
 		name:    "far-timers/those-that-are-loaded-fill-the-memory",
 		nodes:   1,
-		args:    slices.Concat(spillAll, []string{"--memory-limit", "128MiB"}),
+		args:    slices.Concat(spillAll, []string{"--memory-limit", "128MiB", "--hold-feature-level", "4"}),
 		strike:  scheduleMoreThanFits,
 		fires:   "FarTimersStalled FarTimersLate MemoryFull",
 		mayFire: "MemoryFills OverdueGrows Overloaded",

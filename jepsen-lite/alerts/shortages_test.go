@@ -23,7 +23,7 @@ var shortages = []scenario{
 	{
 		name:  "shortage/memory-is-full",
 		nodes: 1,
-		args:  []string{"--memory-limit", "64MiB", "--timeouts", "3"},
+		args:  []string{"--memory-limit", "64MiB", "--far-timer-memory", "off", "--timeouts", "3"},
 		strike: func(d *drill) {
 			d.repeat(time.Second, func(round int) { d.scheduleUntilRefused(round, largeTimer) })
 		},
