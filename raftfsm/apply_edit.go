@@ -86,7 +86,6 @@ func (sm *machine) change(t *target, r *record, c *body) Result {
 // rewrite is the part of change that leaves a delivery in flight alone.
 func (sm *machine) rewrite(t *target, r *record, c *body) Result {
 	sm.observer.timerChanging(*t)
-	sm.s.noteKept(&t.record)
 	sm.s.replace(t, r, c)
 	sm.arm(t.slot, r)
 	return Result{Revision: r.revision, Due: r.nextDue}

@@ -51,7 +51,6 @@ func letterKey(revision uint64, place uint32) string {
 func (sm *machine) addDeadLetter(t *target, e *edit, event *logv1.Event, reason uint32, child bool) {
 	s := sm.s
 	sm.lettersAdded++
-	s.noteKept(&t.record)
 	key := letterKey(s.revise(), sm.lettersAdded)
 	x := e.body.settings()
 	x.Failures = e.extra.Failures

@@ -57,6 +57,7 @@ func (sm *machine) retry(t *target, m *logv1.Retry) Result {
 		}
 		return sm.recordAnswer(t, answer{revision: m.Revision, outcome: runFailed, text: m.Error}, *r)
 	}
+	s.noteKept(&t.record)
 	e := s.edit(t)
 	e.extra.OutRevision = 0
 	if m.Returned {
@@ -133,6 +134,7 @@ func (sm *machine) moveToNextRun(t *target, e *edit, n *logv1.Next, l life) Resu
 	if !e.continues(n) {
 		return sm.end(t, e, Fired, false, l)
 	}
+	sm.s.noteKept(&t.record)
 	sm.s.setNextRun(e, n)
 	return sm.put(t, e)
 }

@@ -333,6 +333,7 @@ func TestABacklogThatFailsWaitsWhileMemoryIsShort(t *testing.T) {
 		b.spill(nil)
 		b.now = 9000
 		drain := func() (delivered int) {
+			b.now += fadeMillis
 			b.review(30_000)
 			for r := b.take("q"); r != nil; r = b.take("q") {
 				answer := complete(r.ID, r.Revision, 0, 1)

@@ -35,7 +35,7 @@ func (f *FSM) ReviewLanes(limits LoadLimits) {
 	if limits.Full && !c.plan.Full {
 		c.unindexed.used = 0
 	}
-	c.plan = loadPlan{LoadLimits: limits, epoch: c.plan.epoch, isShort: isShort}
+	c.plan = loadPlan{LoadLimits: limits, epoch: c.plan.epoch, fadedAt: c.plan.fadedAt, isShort: isShort}
 	if c.timers == 0 {
 		f.closeLanes()
 	}
@@ -63,9 +63,14 @@ func (f *FSM) closeLanes() {
 func (c *farTimers) divideCredit() {
 	p := &c.plan
 	var backlogs, coming int64
+	kept := int64(100)
+	if p.Now >= p.fadedAt+fadeMillis || p.Now < p.fadedAt { // reviews also follow spills
+		kept, p.fadedAt = usedKeptPercent, p.Now
+	}
 	for _, l := range c.lanes {
-		l.used, l.debt = l.used*usedKeptPercent/100, l.debt*usedKeptPercent/100
+		l.used, l.debt = l.used*kept/100, l.debt*kept/100
 		p.used += l.used
+		p.debt += l.debt
 		if l.blocked = l.blocked && l.next.wake <= p.Now; l.blocked {
 			p.blocked++
 		}

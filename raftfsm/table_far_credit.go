@@ -18,8 +18,9 @@ import "math"
 // consumer asks for it (FSM.Demand).
 //
 // A delivery that fails frees its credit but not its memory, and so does a run of a recurring timer. A backlog of those could
-// come from disk faster than spills take it back. So while memory is short on any replica, such timers are a debt of their
-// lane, which fades within about a second. While its debt exceeds its credit, a lane gets only a timer that is about to be due.
+// come from disk faster than spills take it back. So such timers are a debt of their lane, which fades within about a second.
+// A lane whose debt exceeds its credit gets only a timer that is about to be due: while the debts of all lanes exceed the
+// replica's credit, or while memory is short on any replica.
 
 const (
 	creditPools = 4
@@ -27,8 +28,11 @@ const (
 	minLookAheadBytes = 1 << 20
 	// usedFactor bounds a lane's part of the third pool by what it has used, so that one delivery does not load it all.
 	usedFactor = 8
-	// usedKeptPercent of what a lane has used, and of its debt, still counts after a review.
+	// usedKeptPercent of what a lane has used, and of its debt, still counts after fadeMillis.
 	usedKeptPercent = 75
+	fadeMillis      = 200
+	// minDebtBytes is how much all lanes may owe at least while memory is not short.
+	minDebtBytes = 1 << 20
 	// imminentMillis is how long before its time a lane gets one timer whatever its credit, and how far ahead the unindexed
 	// lane is loaded while memory is full.
 	imminentMillis = 1000
@@ -45,7 +49,7 @@ type laneCredit struct {
 	headNumber uint32
 	// used is the weight of the timers that have left the head lately, by a dispatch or a change.
 	used int64
-	// debt is the weight of the timers that were changed and kept lately, while memory was short.
+	// debt is the weight of the timers that have stayed in memory after a delivery lately.
 	debt int64
 	// demanded is true if a consumer waits for the lane. queued is true while the lane is among farTimers.hungry.
 	demanded, queued bool
@@ -65,8 +69,8 @@ type loadPlan struct {
 	LoadLimits
 	// backlogShare and comingShare are a lane's part of the first two pools. blocked counts the lanes that share the fourth.
 	backlogShare, comingShare, blocked int64
-	// used is that of all lanes.
-	used int64
+	// used and debt are those of all lanes, which last faded at fadedAt.
+	used, debt, fadedAt int64
 	// epoch is that under which backlogs were offered.
 	epoch uint64
 	// isShort is true if memory is short on this node, or on that of another replica.
@@ -116,14 +120,16 @@ func (c *farTimers) useSlot(slot uint32) {
 	}
 }
 
-// noteKept is called before a timer of the table is changed, or becomes a dead letter.
+// noteKept is called for a timer that stays in memory after a delivery, or leaves a dead letter there.
 func (s *state) noteKept(r *record) {
-	if !s.far.plan.isShort {
+	if len(s.far.lanes) == 0 {
 		return
 	}
 	key := laneKey{queueKey: s.table.profiles[r.profile].queueKey(), class: s.table.lanePlacesOf(r).class}
 	if l := s.far.lanes[key]; l != nil {
-		l.debt += s.table.memoryOf(r) + heldOverhead
+		weight := s.table.memoryOf(r) + heldOverhead
+		l.debt += weight
+		s.far.plan.debt += weight
 	}
 }
 
@@ -182,8 +188,8 @@ func (c *farTimers) isHungry(l *lane) bool {
 		return l.demanded // the consumer is owed an answer
 	}
 	credit := c.creditOf(l)
-	if c.plan.isShort && l.debt > credit {
-		return l.next.wake > c.plan.Now && c.getsOne(l)
+	if p := &c.plan; l.debt > credit && (p.isShort || p.debt > max(p.Credit, minDebtBytes)) {
+		return l.next.wake > p.Now && c.getsOne(l)
 	}
 	return c.getsOne(l) || l.head <= credit/2 && l.head+max(l.nextWeight, 1) <= credit
 }
