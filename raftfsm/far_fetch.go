@@ -184,11 +184,23 @@ func (f *FSM) fetchForApply(cmds []command) loan {
 	if f.s.far.timers == 0 {
 		return f.s.borrow()
 	}
+	if len(f.s.far.hungry) > 0 && slices.ContainsFunc(cmds, f.s.settlesFarTimer) {
+		f.helpLoader()
+	}
 	var names []string
 	for i := range cmds {
 		names = f.s.appendFarNamedBy(names, &cmds[i])
 	}
 	return f.fetch(names)
+}
+
+// settlesFarTimer reports whether a command is the ack or the nack of a timer that may be far.
+func (s *state) settlesFarTimer(c command) bool {
+	switch c.message.(type) {
+	case *logv1.Complete, *logv1.Retry:
+		return !s.findInTable(c.namespace, c.id).found
+	}
+	return false
 }
 
 // fetchForLeader is fetch for the commands whose timers the leader looks at before it proposes them. A plain schedule is

@@ -394,3 +394,26 @@ func TestALaneThatWaitsForKeysGetsABoundedHead(t *testing.T) {
 		t.Errorf("the head had %d timers, and now has %d bytes", before, held)
 	}
 }
+
+// A follower whose loader had fallen behind found each acked timer by its ID, and the loader never caught up.
+func TestAFollowerLoadsItsLaneForTheAcksOfABacklog(t *testing.T) {
+	t.Parallel()
+	const timers = 600
+	b := newBacklogLeader(t, NewestLevel)
+	b.fill("q", timers, 5000, nil)
+	acks := make([]*Command, timers)
+	for i := range acks {
+		id := fmt.Sprint("q", i)
+		acks[i] = complete(id, b.describe(id).Revision, 0, 1)
+	}
+	b.spill(nil)
+	b.f.Follow()
+	b.now = 9000
+	b.f.ReviewLanes(LoadLimits{Now: b.now, Until: b.now + 1, Credit: 400_000})
+	for batch := range slices.Chunk(acks, 20) {
+		b.apply(&logv1.Entry{Epoch: 1, ClockMs: b.now, Commands: batch})
+	}
+	if loaded := b.loadMore(nil); loaded < timers*9/10 || b.f.Stats().Pending > 0 {
+		t.Errorf("%d of %d timers came through their lane, and %d are left", loaded, timers, b.f.Stats().Pending)
+	}
+}

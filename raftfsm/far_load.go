@@ -173,26 +173,53 @@ func (f *FSM) EachBacklog(visit func(Backlog)) {
 }
 
 // Load does one step of the work that the lanes have for the loader: as much as is worth one turn of the lock. It returns
-// how many timers it has brought into the table, and whether there may be more work. It must not run beside itself.
+// how many timers have been loaded since the call before, and whether there may be more work.
 func (f *FSM) Load(progress Progress) (loaded int, more bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	more, err = f.loadOnce(progress.Step)
+	loaded, f.loaded = f.loaded, 0
+	return loaded, more, err
+}
+
+// loadOnce does one step, if there is work. It is called with mu held, and lets go of it while it reads and reports.
+func (f *FSM) loadOnce(report func(step string)) (hadWork bool, err error) {
 	step := f.nextLoadStep()
 	if step == nil {
-		return 0, false, nil
+		return false, nil
 	}
+	f.mu.Unlock()
 	err = step.read()
 	step.store.Close()
+	hasRead := err == nil && len(step.records) > 0
+	if hasRead {
+		report(StepLoadRead)
+	}
+	f.mu.Lock()
 	if err != nil {
-		f.locked(func() { err = f.failFar(step.s, err) })
-		return 0, false, err
+		return false, f.failFar(step.s, err)
 	}
-	if len(step.records) > 0 {
-		progress.Step(StepLoadRead)
+	f.loaded += f.finishLoadStep(step)
+	if hasRead {
+		f.mu.Unlock()
+		report(StepLoadDone)
+		f.mu.Lock()
 	}
-	f.locked(func() { loaded = f.finishLoadStep(step) })
-	if len(step.records) > 0 {
-		progress.Step(StepLoadDone)
+	return true, nil
+}
+
+// maxHelpSteps bounds helpLoader.
+const maxHelpSteps = 8
+
+// helpLoader does the loader's work before an entry that settles deliveries of far timers. A follower whose loader is behind
+// would else find each of them by its ID, which costs ten times as much, and so leave the loader even less time. It is called
+// as loadOnce is.
+func (f *FSM) helpLoader() {
+	for i := 0; i < maxHelpSteps && len(f.s.far.hungry) > 0; i++ {
+		if hadWork, _ := f.loadOnce(func(string) {}); !hadWork { // an error has stopped the replica
+			return
+		}
 	}
-	return loaded, true, nil
 }
 
 // loadStep is a stretch of one lane that is read without the lock.
@@ -216,10 +243,8 @@ type loadStep struct {
 	records []farRecord
 }
 
-// nextLoadStep takes the next work; nil if there is none. Hungry lanes come before chores.
+// nextLoadStep takes the next work; nil if there is none. Hungry lanes come before chores. Called with mu held.
 func (f *FSM) nextLoadStep() *loadStep {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	c := &f.s.far
 	for f.poison == nil && c.store != nil && len(c.hungry)+len(c.chores) > 0 {
 		l, step := (*lane)(nil), loadStep{s: f.s, generation: c.generation, until: firstPosition.wake}

@@ -22,6 +22,8 @@ type FSM struct {
 	reader  reader
 	// viewReader reads timers that are not in the table (readerOf in far_view.go).
 	viewReader *reader
+	// loaded counts the timers that were loaded since the last call of Load.
+	loaded int
 	// unattached are the snapshots that keep spills waiting, and have not begun their checkpoint.
 	unattached []*Snapshot
 	// poison is the error after which nothing is applied any more.

@@ -129,7 +129,7 @@ func (v *farView) write(w *framing.Writer, level uint32) error {
 			AttributeBytes:   counts.attributeBytes,
 			LeadMs:           counts.lead,
 			Shifting:         counts.shifting,
-			Unindexed:        counts.unindexed,
+			Unindexed:        counts.untagged,
 			Counters:         v.counters[key].message(),
 			Frozen:           counts.frozen,
 			Failing:          counts.health.Failing,
@@ -239,7 +239,7 @@ func (d *snapshotLoader) farQueue(m *logv1.ColdQueue) error {
 		health:         QueueHealth{Failing: m.Failing, FailingSchedules: m.FailingSchedules, Missed: m.Missed},
 		cancelled:      m.Cancelled,
 		shifting:       m.Shifting,
-		unindexed:      m.Unindexed,
+		untagged:       m.Unindexed,
 		lead:           m.LeadMs,
 		lastFailure:    m.LastFailureMs,
 	}

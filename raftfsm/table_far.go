@@ -109,8 +109,8 @@ type farCounts struct {
 	health                                                          QueueHealth
 	// cancelled counts the undo copies of cancelled timers.
 	cancelled int64
-	// shifting and unindexed count the timers that shift, and those with too many labels (table_far_record.go).
-	shifting, unindexed int64
+	// shifting and untagged count the timers that shift, and those with too many labels (table_far_tags.go).
+	shifting, untagged int64
 	// lead and lastFailure are the largest of farRecord since the queue last had no far timer.
 	lead, lastFailure int64
 }
@@ -141,7 +141,7 @@ func (c *farRecord) counts(sign int64) farCounts {
 		counts.shifting = sign
 	}
 	if c.hasTooManyLabels() {
-		counts.unindexed = sign
+		counts.untagged = sign
 	}
 	return counts
 }
@@ -154,7 +154,7 @@ func (c *farCounts) add(more farCounts) {
 	c.health = c.health.plus(more.health)
 	c.cancelled += more.cancelled
 	c.shifting += more.shifting
-	c.unindexed += more.unindexed
+	c.untagged += more.untagged
 	c.payloadBytes += more.payloadBytes
 	c.attributeBytes += more.attributeBytes
 	c.lead = max(c.lead, more.lead)

@@ -127,7 +127,7 @@ func (c *farRecord) readTagged(store farstore.View, key []byte) error {
 // tagsAllLabels reports whether no far timer of a namespace has too many labels.
 func (c *farTimers) tagsAllLabels(namespace string) bool {
 	for key, counts := range c.queues {
-		if key.namespace == namespace && counts.unindexed > 0 {
+		if key.namespace == namespace && counts.untagged > 0 {
 			return false
 		}
 	}
